@@ -78,7 +78,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no blob info snapshot of the current epoch"
           description: "Its latest snapshot is from epoch {{ $value }}, and other nodes have a newer one. Search its log for `blob info snapshot failed`."
-          runbook_url: docs/operations.md#blobinfosnapshotmissed
+          runbook_url: docs/alerts.md#blobinfosnapshotmissed
 
       - alert: BlobInfoSnapshotStale
         # Fires even if all nodes stop taking snapshots. 15 days is one Mainnet epoch plus a day.
@@ -91,7 +91,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} took its last blob info snapshot {{ $value | humanizeDuration }} ago"
           description: "Snapshots are failing, or the epoch has not changed. Check the node's log."
-          runbook_url: docs/operations.md#blobinfosnapshotstale
+          runbook_url: docs/alerts.md#blobinfosnapshotstale
 
       - alert: BlobInfoSnapshotNever
         # Uses a range because a gap in the data would reset `for: 15d`. The second condition requires
@@ -104,7 +104,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has blob info snapshots enabled but has taken none in 15 days"
           description: "A node skips boundaries while it is catching up or reprocessing events. Search its log for `blob info snapshot`."
-          runbook_url: docs/operations.md#blobinfosnapshotnever
+          runbook_url: docs/alerts.md#blobinfosnapshotnever
 
       - alert: BlobInfoSnapshotDigestDiffers
         # The content digest covers only the rows, so the hook's mode does not matter. Grouping by epoch
@@ -117,7 +117,7 @@ groups:
         annotations:
           summary: "nodes of {{ $labels.job }} have different blob info tables at the same boundary (epoch modulo 100: {{ $labels.epoch_bucket }})"
           description: "At least one node has wrong tables. Keep that epoch's checkpoints and snapshots, and use `blob-snapshot compare` to find the majority."
-          runbook_url: docs/operations.md#blobinfosnapshotdigestdiffers
+          runbook_url: docs/alerts.md#blobinfosnapshotdigestdiffers
 
       - alert: BlobInfoSnapshotBlobIdDiffers
         # The blob ID covers the whole file. Nodes without the hook export it too, with the label `epoch`.
@@ -129,7 +129,7 @@ groups:
         annotations:
           summary: "nodes of {{ $labels.job }} have different snapshot files for the same boundary (epoch modulo 100: {{ $labels.epoch }})"
           description: "A node has wrong tables, or the nodes use different format versions or hook settings (`framing`, `n_shards`). Keep that epoch's snapshots, and run `blob-snapshot status` on each node."
-          runbook_url: docs/operations.md#blobinfosnapshotblobiddiffers
+          runbook_url: docs/alerts.md#blobinfosnapshotblobiddiffers
 
       - alert: BlobInfoSnapshotErrors
         # A cause that fails both the hook and the node's own writer is in two counters. Only the hook's has a stage.
@@ -140,7 +140,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: blob info snapshot failed{{ with $labels.stage }} at stage {{ . }}{{ end }}"
           description: "The node keeps running. Search its log for `failed to serialize the blob info snapshot` or, with the hook, `blob info snapshot failed`."
-          runbook_url: docs/operations.md#blobinfosnapshoterrors
+          runbook_url: docs/alerts.md#blobinfosnapshoterrors
 
       - alert: BlobInfoSnapshotPinsDisk
         # The failures that BlobInfoSnapshotErrors leaves out.
@@ -149,7 +149,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot remove an old snapshot or checkpoint, or its disk is nearly full"
           description: "Search its log for `blob info snapshot failed`. The hook removes a checkpoint before it fills the disk, unless it lacks the permission."
-          runbook_url: docs/operations.md#blobinfosnapshotpinsdisk
+          runbook_url: docs/alerts.md#blobinfosnapshotpinsdisk
 
       - alert: BlobInfoSnapshotPauseGrows
         # The checkpoint blocks event processing. checkpoint_timeout_secs defaults to 60 s.
@@ -162,7 +162,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the checkpoint at the boundary took {{ $value | humanizeDuration }}"
           description: "Event processing was blocked for that long. Use mode live, which takes no checkpoint."
-          runbook_url: docs/operations.md#blobinfosnapshotpausegrows
+          runbook_url: docs/alerts.md#blobinfosnapshotpausegrows
 
       - alert: BlobInfoSnapshotSerializeGrows
         expr: |
@@ -174,7 +174,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: writing the snapshot took {{ $value | humanizeDuration }}"
           description: "Event processing usually waits for this write. Compare blob_info_snapshot_size_bytes with previous epochs, and check the disk."
-          runbook_url: docs/operations.md#blobinfosnapshotserializegrows
+          runbook_url: docs/alerts.md#blobinfosnapshotserializegrows
 
       - alert: BlobInfoSnapshotVoteFails
         # A node that cannot encode its snapshot does not vote. If the hook encodes, BlobInfoSnapshotErrors reports that.
@@ -191,7 +191,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not encode or vote for its blob info snapshot"
           description: "Search its log for `failed to encode the blob info snapshot` or `failed to attest the blob info snapshot`. For the latter, check its wallet balance and its full node."
-          runbook_url: docs/operations.md#blobinfosnapshotvotefails
+          runbook_url: docs/alerts.md#blobinfosnapshotvotefails
 
       - alert: BlobInfoSnapshotUncertified
         # The node counts this at the next boundary, up to 14 days after `status` has reported a difference.
@@ -205,7 +205,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}'s blob info snapshot was not certified"
           description: "Either this node differs, or there was no quorum. `blob-snapshot status` shows which."
-          runbook_url: docs/operations.md#blobinfosnapshotuncertified
+          runbook_url: docs/alerts.md#blobinfosnapshotuncertified
 
       - alert: BlobInfoSnapshotCertificationStalls
         # `for` covers the time between a boundary and the node's next look at the chain.
@@ -215,7 +215,7 @@ groups:
         annotations:
           summary: "the last certified snapshot of {{ $labels.job }} is {{ $value }} epochs old"
           description: "An epoch has ended without a certified snapshot. `blob-snapshot status` shows the weights of the current vote."
-          runbook_url: docs/operations.md#blobinfosnapshotcertificationstalls
+          runbook_url: docs/alerts.md#blobinfosnapshotcertificationstalls
 
   # The metrics of `blob-snapshot status --textfile`. They have the labels of node_exporter.
   - name: blob_snapshot_status
@@ -227,7 +227,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }}'s blob info snapshot differs from the network's"
           description: "`journalctl -u blob-snapshot-status` shows the rows, the likely cause and the repair command."
-          runbook_url: docs/operations.md#blobsnapshotstatusdiffers
+          runbook_url: docs/alerts.md#blobsnapshotstatusdiffers
 
       - alert: BlobSnapshotStatusBehind
         expr: |
@@ -237,7 +237,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }} has no blob info snapshot of the latest epoch"
           description: "The node is catching up, skipped the boundary, or has stopped writing snapshots. Search its log for `blob info snapshot`."
-          runbook_url: docs/operations.md#blobsnapshotstatusbehind
+          runbook_url: docs/alerts.md#blobsnapshotstatusbehind
 
       - alert: BlobSnapshotStatusPending
         # A repaired node is pending until the next boundary. The 2-hour range bridges a single failed run.
@@ -250,7 +250,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }}'s blob info snapshot has not been compared for a day"
           description: "No peer has published this epoch, or the vote has not ended. `journalctl -u blob-snapshot-status` shows which."
-          runbook_url: docs/operations.md#blobsnapshotstatuspending
+          runbook_url: docs/alerts.md#blobsnapshotstatuspending
 
       - alert: BlobSnapshotStatusUnchecked
         # `for` tolerates a single failed run.
@@ -261,7 +261,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }}'s blob info snapshot cannot be checked"
           description: "There is nothing to compare with, or an input is unreadable. `journalctl -u blob-snapshot-status` shows the cause."
-          runbook_url: docs/operations.md#blobsnapshotstatusunchecked
+          runbook_url: docs/alerts.md#blobsnapshotstatusunchecked
 
       - alert: BlobSnapshotNotRecoverable
         # A run that is under way or has failed writes no gauge. The 2-hour range bridges that.
@@ -271,7 +271,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }} could not recover from its peers after a lost disk"
           description: "For a day, too few peers have had a recent snapshot and its list of invalid blobs. `journalctl -u blob-snapshot-status` gives the cause."
-          runbook_url: docs/operations.md#blobsnapshotnotrecoverable
+          runbook_url: docs/alerts.md#blobsnapshotnotrecoverable
 
       - alert: BlobSnapshotStatusNotRun
         # The 7-day range also catches a textfile that has disappeared.
@@ -280,7 +280,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }} last ran `blob-snapshot status` {{ $value | humanizeDuration }} ago"
           description: "Its verdict is out of date. Check `systemctl status blob-snapshot-status.timer blob-snapshot-status`."
-          runbook_url: docs/operations.md#blobsnapshotstatusnotrun
+          runbook_url: docs/alerts.md#blobsnapshotstatusnotrun
 
       - alert: BlobSnapshotStatusAbsent
         # Nodes are scraped, but `status` has never run or its textfile is not collected. BlobSnapshotStatusNotRun covers
@@ -293,7 +293,7 @@ groups:
         annotations:
           summary: "no node reports the metrics of `blob-snapshot status`"
           description: "Run `systemctl enable --now blob-snapshot-status.timer`, and let node_exporter read /var/lib/blob-snapshot/blob-snapshot.prom."
-          runbook_url: docs/operations.md#blobsnapshotstatusabsent
+          runbook_url: docs/alerts.md#blobsnapshotstatusabsent
 
       - alert: BlobSnapshotPublishFails
         # `for` tolerates a single failed run. The second condition catches a timer that has stopped.
@@ -305,4 +305,4 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.unit }} is failing or does not run"
           description: "Its peers may be unable to compare with this node or to recover from it. Check `systemctl status {{ $labels.unit }}.timer {{ $labels.unit }}`."
-          runbook_url: docs/operations.md#blobsnapshotpublishfails
+          runbook_url: docs/alerts.md#blobsnapshotpublishfails

@@ -224,7 +224,7 @@ tests:
             exp_annotations:
               summary: "a: blob info snapshot failed"
               description: "The node keeps running. Search its log for `failed to serialize the blob info snapshot` or, with the hook, `blob info snapshot failed`."
-              runbook_url: docs/operations.md#blobinfosnapshoterrors
+              runbook_url: docs/alerts.md#blobinfosnapshoterrors
 
   - name: a failure of the hook in front of the node's writer gives one alert
     interval: 1m

@@ -1,5 +1,5 @@
 //! Computes the Walrus blob ID of a snapshot, and has the node sign a statement about the snapshot,
-//! called an *attestation* (`docs/lifecycle.md`, "The content digest and the blob ID").
+//! called an *attestation* (`docs/hook.md`, "The content digest and the blob ID").
 //!
 //! Each of the two steps runs on its own thread. A cancelled job does not wait for that thread, so
 //! a signer that hangs delays nothing.

@@ -1,4 +1,4 @@
-//! Defines the Prometheus metrics (`docs/lifecycle.md`, "Metrics"). Only `report` sets them.
+//! Defines the Prometheus metrics (`docs/hook.md`, "Metrics"). Only `report` sets them.
 //!
 //! Some metrics are *shared*: Walrus's own snapshot writer has a metric of the same name. The hook
 //! exports a shared metric only if the node has not registered that name.

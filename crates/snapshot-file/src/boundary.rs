@@ -1,5 +1,5 @@
 //! The file `BOUNDARY` in a node's checkpoint, which says at which epoch boundary the checkpoint
-//! was taken (`docs/lifecycle.md`, "Modes"). The node's hook writes it, and RocksDB ignores it.
+//! was taken (`docs/hook.md`, "Modes"). The node's hook writes it, and RocksDB ignores it.
 //!
 //! The file is needed because the database's own event cursor does not identify the boundary: that
 //! cursor can lag behind, by a different amount on each node.

@@ -1,5 +1,5 @@
 //! Builds and parses the names of *artifacts*: the checkpoints, snapshots and attestations that are
-//! made for an epoch boundary (`docs/lifecycle.md`, "Names"). Nothing here accesses a file.
+//! made for an epoch boundary (`docs/commands.md`, "Files"). Nothing here accesses a file.
 
 use std::path::{Path, PathBuf};
 

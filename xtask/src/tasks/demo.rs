@@ -101,7 +101,8 @@ fn run_manual(sh: &Shell, checkout: &Path) -> Result<()> {
 /// succeed. A `console` block has a comparison and its output: the command must print that output,
 /// and exit with code 1 because the nodes differ.
 fn run_blocks(sh: &Shell, name: &str, text: &str) -> Result<()> {
-    let mut blocks = text.split("```").skip(1).step_by(2);
+    let fenced = text.split("```").skip(1).step_by(2);
+    let mut blocks = fenced.filter(|block| !block.starts_with("yaml"));
     let preparation = blocks
         .next()
         .and_then(|block| block.strip_prefix("sh"))

@@ -177,7 +177,7 @@ on a 'sudo -u walrus blob-snapshot status --peer https://node-a.example.com || e
 
 step "a reference file works in root's home directory"
 blob_id=$(jq --raw-output '.snapshots[-1].blob_id' "$scratch/b/root/var/lib/blob-snapshot-store/catalog.json")
-quietly a "$(manual_blocks operations.md "Without peers" | sed "/journalctl/d; s/'11 .*'/'$epoch $blob_id'/")"
+quietly a "$(manual_blocks operations.md "Compare without peers" | sed "/journalctl/d; s/'11 .*'/'$epoch $blob_id'/")"
 grep -q agrees "$scratch/log" || fail "the reference is not compared: $(cat "$scratch/log")"
 
 step "two boundaries pass with no command"

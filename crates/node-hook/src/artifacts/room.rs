@@ -1,4 +1,4 @@
-//! Decides whether the disk has room for checkpoints (`docs/lifecycle.md`, "Modes").
+//! Decides whether the disk has room for checkpoints (`docs/checkpoints.md`, "Limits").
 //!
 //! A new checkpoint consists of hard links, and takes no space. It grows as the database deletes
 //! the linked files, so the disk fills up although the database does not grow.

@@ -42,10 +42,8 @@ fn rust_code_in_the_hook_guide_matches_the_example_node() {
     ];
     let example = blocks(&sources.map(file).concat(), "// hook", "// end");
     assert_eq!(example.len(), 11, "{example:?}");
-    assert_eq!(
-        blocks(&file("docs/lifecycle.md"), "```rust", "```"),
-        example
-    );
+    let pages = ["docs/lifecycle.md", "docs/hook.md"].map(file).concat();
+    assert_eq!(blocks(&pages, "```rust", "```"), example);
 }
 
 #[test]
@@ -110,7 +108,7 @@ fn metrics(text: &str) -> BTreeSet<String> {
 
 #[test]
 fn alerts_and_dashboard_use_only_documented_metrics() {
-    let docs = file("docs/lifecycle.md");
+    let docs = file("docs/hook.md");
     let table = docs
         .lines()
         .filter(|line| line.starts_with("| `blob_info_snapshot_"));
@@ -160,9 +158,9 @@ fn comment<'a>(source: &'a str, setting: &str) -> Vec<&'a str> {
 fn example_config_file_documents_every_setting_of_the_hook() {
     let defaults = SnapshotHookConfig::default();
     let source = file("crates/node-hook/src/config.rs");
-    let table = file("docs/lifecycle.md");
+    let table = file("docs/hook.md");
     let mut example = "# The hook's optional section of the storage node's configuration. See \
-         docs/lifecycle.md.\n\
+         docs/hook.md.\n\
          # Every setting is at its default. The key blob_info_snapshot.hook chooses the mode.\n\
          # Only a node whose patch lacks that key needs `mode: live` in this section.\n\
          blob_info_snapshot_hook:\n"
@@ -181,7 +179,7 @@ fn example_config_file_documents_every_setting_of_the_hook() {
         }
         let _ = writeln!(example, "  {setting}: {default}");
         let row = format!("| `{setting}` | `{default}` |");
-        assert!(table.contains(&row), "docs/lifecycle.md has no {row}");
+        assert!(table.contains(&row), "docs/hook.md has no {row}");
     }
     let read: Value = serde_yaml_ng::from_str(&example).expect("YAML");
     let read = read["blob_info_snapshot_hook"].clone();
@@ -218,11 +216,14 @@ fn alerts_all_have_a_severity_and_a_runbook_section() {
         for name in ["summary", "description"] {
             assert!(text(&annotations[name]).len() > 20, "{alert} has no {name}");
         }
-        let section = format!("docs/operations.md#{}", alert.to_lowercase());
+        let section = format!("docs/alerts.md#{}", alert.to_lowercase());
         assert_eq!(text(&annotations["runbook_url"]), section);
+        // Operators keep copies of earlier rules, which link to that page.
+        let anchor = format!("<a id=\"{}\">", alert.to_lowercase());
+        assert!(file("docs/operations.md").contains(&anchor), "{anchor}");
         alerts.insert(alert);
     }
-    let runbook = file("docs/operations.md");
+    let runbook = file("docs/alerts.md");
     let sections = runbook.lines().filter_map(|line| line.strip_prefix("### "));
     let sections = sections.filter(|name| name.starts_with("BlobInfoSnapshot"));
     assert_eq!(sections.map(str::to_owned).collect::<BTreeSet<_>>(), alerts);

@@ -18,8 +18,9 @@ mod source;
 use std::path::{Path, PathBuf};
 
 /// The pages that operators read.
-const PAGES: [&str; 13] = [
+const PAGES: [&str; 14] = [
     "README.md",
+    "docs/alerts.md",
     "docs/bootstrap.md",
     "docs/certificates.md",
     "docs/chain.md",

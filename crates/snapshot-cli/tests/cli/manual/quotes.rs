@@ -76,3 +76,32 @@ fn manual_mentions_only_options_that_exist() {
         }
     }
 }
+
+/// `cargo test NAME` passes if no test has that name, so a stale name would go unnoticed.
+#[test]
+fn format_change_recipes_name_only_tests_that_exist() {
+    let page = read("docs/format-changes.md");
+    let mut filters = Vec::new();
+    for introduction in ["Test: `", "test `", "tests `"] {
+        for rest in page.split(introduction).skip(1) {
+            filters.extend(rest.split('`').next());
+        }
+    }
+
+    let (_, table) = page.split_once("| step | test |\n").expect("the table");
+    for row in table.lines().take_while(|line| line.starts_with('|')) {
+        let (_, last_cell) = row.rsplit_once(" | ").expect("two cells");
+        filters.extend(code_spans(last_cell));
+    }
+
+    for command in page.lines().filter(|line| line.starts_with("INSTA_UPDATE")) {
+        let (_, arguments) = command.split_once("cargo test ").expect("a command");
+        filters.extend(arguments.split(' ').filter(|word| !word.starts_with('-')));
+    }
+
+    assert!(filters.len() >= 15, "{filters:?}");
+    let tests = source::test_names();
+    for filter in filters {
+        assert!(tests.iter().any(|test| test.contains(filter)), "{filter}");
+    }
+}

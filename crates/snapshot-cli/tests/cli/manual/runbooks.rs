@@ -34,7 +34,8 @@ fn manual_shows_commands_only_on_pages_that_have_a_test() {
 fn commands_in_the_readme_work() {
     play("README.md", Layout::sample(), |page, layout| {
         let top = "Blob info snapshots for Walrus storage nodes";
-        page.skip(top, 0, "cargo xtask", "builds and runs this test");
+        page.skip(top, 0, "apt install", DIST);
+        page.skip(top, 1, "cargo xtask", "builds and runs this test");
         for block in 0..4 {
             page.leave_to_demo("Compare checkpoints", block);
         }
@@ -87,13 +88,13 @@ fn commands_on_the_operations_page_of_the_manual_work() {
             blob-snapshot status --reference reference | grep agrees",
         );
         page.skip(
-            "Without peers",
+            "Compare without peers",
             0,
             "journalctl",
             "needs a Walrus node's log",
         );
         host.succeeds("rm reference");
-        let verdict = page.run(host, "Without peers", 1);
+        let verdict = page.run(host, "Compare without peers", 1);
         assert!(verdict.contains("agrees"), "{verdict}");
     });
 }
@@ -121,6 +122,7 @@ fn commands_on_the_divergence_page_of_the_manual_work() {
 fn commands_on_the_recovery_page_of_the_manual_work() {
     play("docs/recovery.md", Layout::all(), |page, layout| {
         wrong_tables_and_back(page, &Host::with_ten_shards(layout));
+        damaged_wal(page, &Host::with_ten_shards(layout));
         lost_metadata::play(page, &Host::with_ten_shards(layout));
         lost_database(page, &Host::with_ten_shards(layout));
         rehearsal(page, &Host::with_ten_shards(layout));
@@ -182,6 +184,28 @@ fn wrong_tables_and_back(page: &mut Page, host: &Host) {
     page.run(host, "Wrong tables", 1);
 }
 
+/// Plays the steps up to the node's start. `lost_metadata` plays the remaining steps.
+fn damaged_wal(page: &mut Page, host: &Host) {
+    const HEADING: &str = "A damaged WAL";
+
+    host.become_like_mainnet();
+    host.succeeds(
+        "printf corrupt | dd of=$(ls -S db/*.log | sed -n 1p) bs=1 seek=1000 conv=notrunc",
+    );
+    host.exits(1, "blob-snapshot check db --files");
+    let damaged = host.succeeds("files_in db");
+
+    let dry_run = page.run(host, HEADING, 0);
+    assert!(dry_run.contains("preflight passed"), "{dry_run}");
+    assert_eq!(host.succeeds("files_in db"), damaged);
+
+    let repair = page.run(host, HEADING, 1);
+    assert!(repair.contains("--missing-metadata"), "{repair}");
+    page.run(host, HEADING, 2);
+    host.succeeds("node_was stop start; has_rows_of $V2; has_events");
+    page.skip(HEADING, 3, "curl", "needs a running Walrus node");
+}
+
 fn lost_database(page: &mut Page, host: &Host) {
     host.become_like_mainnet();
     // The broken database is still on the disk.
@@ -231,7 +255,7 @@ fn without_peers(page: &mut Page, host: &Host) {
     );
     page.run(host, "Invalid blobs", 0);
     host.succeeds("empty_disk");
-    let output = page.run(host, "Without peers", 0);
+    let output = page.run(host, "Recover without peers", 0);
     assert!(!output.contains("warning"), "{output}");
     // Version 1 with its list gives the rows and marks of version 2.
     host.succeeds("has_rows_of $V2");

@@ -1,4 +1,4 @@
-//! The product's source text, in which the other modules look for messages.
+//! The source text, in which the other modules look for messages and tests.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +14,28 @@ pub(super) fn files() -> Vec<(String, String)> {
     for name in names(&crates).iter().filter(|name| *name != "lab") {
         collect(&crates, &format!("{name}/src"), &mut files);
     }
+    for (_, text) in &mut files {
+        *text = searchable_code(text);
+    }
     files
+}
+
+/// The name of each test, after the path of its file, such as `lab::tests::it::cli::NAME`.
+pub(super) fn test_names() -> Vec<String> {
+    let mut files = Vec::new();
+    collect(&repository().join("crates"), ".", &mut files);
+
+    let mut tests = Vec::new();
+    for (path, text) in files {
+        let module = path.trim_end_matches(".rs").replace('/', "::");
+        // This matches both `#[test]` and `#[tokio::test]`.
+        for after_attribute in text.split("test]\n").skip(1) {
+            let (_, signature) = after_attribute.split_once("fn ").unwrap_or_default();
+            let (name, _) = signature.split_once('(').unwrap_or_default();
+            tests.push(format!("{module}::{name}"));
+        }
+    }
+    tests
 }
 
 /// Adds the Rust files at or below `name`, a path relative to `crates`, to `files`.
@@ -26,7 +47,7 @@ fn collect(crates: &Path, name: &str, files: &mut Vec<(String, String)>) {
         }
     } else if name.ends_with(".rs") {
         let text = fs::read_to_string(path).expect("a source file");
-        files.push((name.to_owned(), searchable_code(&text)));
+        files.push((name.to_owned(), text));
     }
 }
 
