@@ -161,8 +161,9 @@ impl Host {
         assert_eq!(warnings.len(), expected_warnings.len(), "{context}");
         for (warning, words) in warnings.iter().zip(expected_warnings) {
             assert!(warning.contains(words), "{context}");
-            assert!(!warning.contains(".bin"), "{context}");
         }
+        // A hook that is off must not call the node's own snapshot a leftover.
+        assert!(is_on || !output.contains(".bin"), "{context}");
         Ok(())
     }
 
