@@ -53,12 +53,17 @@ impl Run {
         let marks = MarkSource::of(&snapshot, invalid_blobs, self.replaces_marks);
         let previous = target.previous.as_ref();
 
-        // A repeated restore finds the same rows, marks and header in the target. It writes no
-        // tables, so it ignores the `work_findings`, which only prevent writing.
+        // Only a repair corrects the flags `is_metadata_stored`.
+        let to_repair = previous.filter(|_| target.options.replace_tables);
+        let warnings = &mut preflight.warnings;
+
+        // A repeated restore finds the right rows, marks, header and flags in the target. It writes
+        // no tables, so it ignores the `work_findings`, which only prevent writing.
         let has_tables_already = preflight.findings.is_empty()
             && target.is_already_restored(&snapshot, marks.listed(), preflight.resume, progress)
             && !previous.is_some_and(|previous| marks.removes_marks_of(previous))
-            && !stale::was_restored_with_other_header(target, &snapshot, progress);
+            && !stale::was_restored_with_other_header(target, &snapshot, progress)
+            && !to_repair.is_some_and(|previous| previous.has_flags_to_correct(warnings, progress));
         if has_tables_already {
             preflight.action = Action::Nothing;
             preflight.work_findings.clear();

@@ -128,9 +128,10 @@ fn effect_of_unread(family: &str) -> &'static str {
         "marks of invalid blobs in the unread rows are lost unless the snapshot or a list has \
          them, and the node's blobs are listed from the metadata column family instead"
     } else if family == "metadata" {
-        "the node will not delete the data of some expired blobs, and may fail when it reads \
-         metadata, which a restore does not replace; see docs/recovery.md, \"Damage outside the \
-         tables\""
+        "a repair does not replace it, so the node fails to read the damaged rows, and may not \
+         delete the data of some expired blobs; the blobs of those rows keep their flag \
+         is_metadata_stored, so their metadata may not be listed as missing (docs/recovery.md, \
+         \"Damage outside the tables\")"
     } else {
         "the restore replaces it"
     }

@@ -7,6 +7,7 @@ use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
 use snapshot_format::{EventId, Framing};
+use snapshot_store::WalRecovery;
 use snapshot_store::restore::{
     Action, AggregateSummary, BlobCounts, FamilySummary, RestoreWarning,
 };
@@ -64,7 +65,7 @@ pub(crate) struct RestoreResult {
     /// Whether the tables have an event cursor, without which a node cannot resume.
     #[serde(skip)]
     has_cursor: bool,
-    /// Whether the WAL has lost writes, so that the operator must look for missing metadata.
+    /// Whether the WAL may have lost writes, so that the operator must look for missing metadata.
     #[serde(skip)]
     may_lack_metadata: bool,
     /// The lines from [`describe_costs`].
@@ -253,6 +254,10 @@ impl RestoreResult {
             }
         }
 
+        // A WAL looks intact again once a node has started on it, so the option alone counts too.
+        let accepts_lost_writes =
+            options.replace_tables && options.wal_recovery == WalRecovery::PointInTime;
+
         let other_path = request.other_storage_path.as_ref();
         Some(Self {
             snapshot: snapshot.into(),
@@ -284,7 +289,8 @@ impl RestoreResult {
             next_steps: outcome.actions.clone(),
             step_for_other_path: other_path.map(OtherStoragePath::next_step),
             has_cursor: report.next_event_index.is_some(),
-            may_lack_metadata: report.warnings.contains(&RestoreWarning::MetadataAtRisk),
+            may_lack_metadata: accepts_lost_writes
+                || report.warnings.contains(&RestoreWarning::MetadataAtRisk),
             costs: describe_costs(outcome, options.keep_old),
             warnings: out.warning_count(),
         })

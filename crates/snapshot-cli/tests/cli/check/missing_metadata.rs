@@ -202,7 +202,7 @@ fn repair_after_a_lost_wal_prints_a_command_that_lists_blobs_with_missing_metada
     let host = Host::new(2);
     host.unpack("healthy", "db");
     let repair = "restore peer.bin --db db --replace-tables --wal-recovery point-in-time";
-    assert!(!host.run(repair).exits(0).text().contains("metadata"));
+    host.run(repair).exits(0);
     let before = listed(&host.run(LIST));
 
     // Moves the metadata of a certified blob into a log, which is then lost. Its flag stays set.
@@ -239,6 +239,27 @@ fn repair_after_a_lost_wal_prints_a_command_that_lists_blobs_with_missing_metada
         let mut after = listed(&host.run(&format!("check{arguments}")).exits(1));
         after.retain(|blob_id| !before.contains(blob_id));
         assert_eq!(after, [lost.to_string()]);
+    }
+}
+
+#[test]
+fn repair_of_an_intact_wal_suggests_listing_missing_metadata_only_with_point_in_time() {
+    for command in ["restore peer.bin", "bootstrap --peer peer"] {
+        let host = Host::new(2);
+        let suggests_list = |options: &str| {
+            let outcome = host.run(&format!("{command} {options}")).exits(0);
+            assert!(!outcome.stderr.contains("metadata"), "{outcome:?}");
+            outcome.text().contains("--missing-metadata")
+        };
+        assert!(!suggests_list("--db new --wal-recovery point-in-time"));
+
+        host.unpack("healthy", "db");
+        for _ in 0..2 {
+            assert!(suggests_list(
+                "--db db --replace-tables --wal-recovery point-in-time"
+            ));
+        }
+        assert!(!suggests_list("--db db --replace-tables"));
     }
 }
 

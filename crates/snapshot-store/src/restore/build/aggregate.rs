@@ -17,6 +17,7 @@ use crate::database::OpenError;
 use crate::limits;
 use crate::objects::{BlobFacts, Checksum, SORT_BUDGET, Sorted, groups};
 use crate::restore::error::{RestoreError, cannot};
+use crate::restore::examine::blobs::BlobReader;
 use crate::restore::report::AggregateSummary;
 use node_tables::{BlobInfo, ColumnFamily, Tally};
 use snapshot_file::Progress;
@@ -61,8 +62,12 @@ pub(in crate::restore) struct Rebuilt {
 
 impl Rebuilt {
     /// Writes the rows of all blobs in `sorted` as SST files into `dir`. `progress` counts objects.
+    ///
+    /// If `metadata` could not be scanned to its end, each blob is looked up in `damaged_metadata`.
+    /// Only a blob whose own metadata is unreadable then keeps the flag that it has in `sorted`.
     pub(super) fn write(
         sorted: &Sorted,
+        damaged_metadata: Option<&BlobReader<'_>>,
         dir: &SstDir<'_>,
         threads: usize,
         progress: &Progress,
@@ -76,7 +81,9 @@ impl Rebuilt {
         let work = || -> Result<Self, RestoreError> {
             let mut rebuilt = Self::default();
             while let Some(part) = parts.get(next_part.fetch_add(1, Ordering::Relaxed)) {
-                if let Err(error) = rebuilt.write_part(sorted, part, memory_budget, dir, progress) {
+                if let Err(error) =
+                    rebuilt.write_part(sorted, damaged_metadata, part, memory_budget, dir, progress)
+                {
                     // Skip the remaining parts, so that the other threads stop too.
                     next_part.store(parts.len(), Ordering::Relaxed);
                     return Err(error);
@@ -100,6 +107,7 @@ impl Rebuilt {
     fn write_part(
         &mut self,
         sorted: &Sorted,
+        damaged_metadata: Option<&BlobReader<'_>>,
         part: &Range<usize>,
         memory_budget: usize,
         dir: &SstDir<'_>,
@@ -112,8 +120,15 @@ impl Rebuilt {
 
         let write_row = |blob_id: &BlobId, tally: &Tally, known: &BlobFacts| {
             progress.check().map_err(&sort_failed)?;
+            let mut known = *known;
+            if let Some(reader) = damaged_metadata
+                && let Some(has_metadata) = reader.has_metadata(blob_id)
+            {
+                known.has_metadata = has_metadata;
+            }
+
             row.clear();
-            self.build_row(*blob_id, tally, known)?
+            self.build_row(*blob_id, tally, &known)?
                 .encode_into(&mut row);
             self.checksum.add_row(blob_id.as_bytes(), &row);
 

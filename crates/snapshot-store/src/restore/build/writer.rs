@@ -25,6 +25,7 @@ use crate::database::OpenError;
 use crate::limits;
 use crate::objects::{BlobFacts, Item, SORT_BUDGET, Sorted, Sorter};
 use crate::restore::error::{RestoreError, cannot};
+use crate::restore::examine::blobs::BlobReader;
 use crate::restore::examine::preflight::{Preflight, space_needed_after_rows, too_little_space};
 use crate::restore::examine::previous::Previous;
 use crate::restore::examine::target::Target;
@@ -391,13 +392,21 @@ pub(in crate::restore) fn write_derived_tables(
     // Taking the previous database closes it when this function returns.
     let previous = target.previous.take();
     let warnings = &mut preflight.warnings;
-    let known = sort_known_blobs(marks, previous.as_ref(), warnings, path, progress);
-    written.sorted.join(known.map_err(sort_error(path))?);
+    let (known, damaged_metadata) =
+        sort_known_blobs(marks, previous.as_ref(), warnings, path, progress)
+            .map_err(sort_error(path))?;
+    written.sorted.join(known);
 
     // Return to this stage, because reading the previous database may have entered another stage.
     progress.enter(AGGREGATING, objects);
     let dir = SstDir::new(path);
-    let mut rebuilt = Rebuilt::write(&written.sorted, &dir, target.options.threads(), progress)?;
+    let mut rebuilt = Rebuilt::write(
+        &written.sorted,
+        damaged_metadata.as_ref(),
+        &dir,
+        target.options.threads(),
+        progress,
+    )?;
 
     let mut writer = SstWriter::new(&dir);
     let mut state_rows = state::rows(preflight.resume);
@@ -415,19 +424,23 @@ pub(in crate::restore) fn write_derived_tables(
 
 /// Sorts the [`BlobFacts`] by blob ID: which blobs are invalid, and whose metadata
 /// the node stores. The facts come from the list of invalid blobs and the previous database.
-fn sort_known_blobs(
+///
+/// Also returns the reader from [`Previous::blobs`] if `metadata` is damaged.
+fn sort_known_blobs<'a>(
     marks: MarkSource<'_>,
-    previous: Option<&Previous>,
+    previous: Option<&'a Previous>,
     warnings: &mut Vec<RestoreWarning>,
     dir: &Path,
     progress: &Progress,
-) -> io::Result<Sorted> {
+) -> io::Result<(Sorted, Option<BlobReader<'a>>)> {
     let mut sorter = Sorter::new(dir, SORT_BUDGET);
     for mark in marks.listed() {
         sort_mark(mark, &mut sorter)?;
     }
+
+    let mut damaged_metadata = None;
     if let Some(previous) = previous {
-        previous.blobs(warnings, progress, |blob_id, mut known| {
+        damaged_metadata = previous.blobs(warnings, progress, |blob_id, mut known| {
             progress.check()?;
             if !marks.retains_previous_mark(blob_id) {
                 known.invalid = None;
@@ -435,5 +448,5 @@ fn sort_known_blobs(
             sorter.push(blob_id, &Item::Facts(known))
         })?;
     }
-    sorter.finish()
+    Ok((sorter.finish()?, damaged_metadata))
 }

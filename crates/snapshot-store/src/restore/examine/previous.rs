@@ -14,25 +14,24 @@ use std::io;
 use std::path::Path;
 
 use node_tables::{
-    BlobInfo, BlobInfoV2, COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, ColumnFamily,
-    EVENT_CURSOR_KEY, GARBAGE_COLLECTOR_FAMILY, LATEST_HANDLED_EVENT_INDEX_KEY, NODE_STATUS_FAMILY,
-    NODE_STATUS_KEY, NodeStatus, StoredEventCursor,
+    COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, ColumnFamily, EVENT_CURSOR_KEY,
+    GARBAGE_COLLECTOR_FAMILY, LATEST_HANDLED_EVENT_INDEX_KEY, NODE_STATUS_FAMILY, NODE_STATUS_KEY,
+    NodeStatus, StoredEventCursor,
 };
-use rocksdb::{DBRecoveryMode, IteratorMode, ReadOptions};
+use rocksdb::{DBRecoveryMode, IteratorMode};
 use rocksdb_logs::{Family, Keep, Manifest};
 use snapshot_file::{Progress, RestoreRecord, with_causes};
 use snapshot_format::{BlobId, Epoch, InvalidBlob};
 
+use super::blobs::{AGGREGATE, BlobReader, Scanned};
 use super::preflight::Preflight;
 use super::target_wal::TargetWal;
 use crate::database::node_state::{next_index, open_families, started_epoch};
 use crate::database::{self, Logs, OpenError, ReadOnlyDb, UNFINISHED_FAMILY};
 use crate::objects::BlobFacts;
 use crate::origin::{lacks_marks, last_restore};
-use crate::restore::report::{READING_METADATA, RestoreWarning};
+use crate::restore::report::RestoreWarning;
 use crate::restore::state::{self, METADATA, StateRow, is_shard_status, node_wide_families};
-
-const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
 
 /// The column family whose only row records where slivers are stored.
 const SLIVER_BACKEND: &str = "sliver_store_backend";
@@ -205,7 +204,8 @@ impl Previous {
         progress: &Progress,
     ) -> io::Result<()> {
         let mut marks = BTreeMap::new();
-        let scanned = self.scan_blobs(AGGREGATE, warnings, progress, &mut |&blob_id, known| {
+        let reader = self.reader();
+        let scanned = reader.scan(AGGREGATE, warnings, progress, &mut |&blob_id, known| {
             if let Some((epoch, event_id)) = known.invalid {
                 marks.insert(
                     blob_id,
@@ -382,135 +382,61 @@ impl Previous {
         self.is_aggregate_incomplete || self.is_aggregate_empty || self.may_have_wrong_flags
     }
 
+    /// Whether a repair has flags `is_metadata_stored` to correct. This may read all of `metadata`.
+    /// A cancelled comparison returns `true`.
+    pub(in crate::restore) fn has_flags_to_correct(
+        &self,
+        warnings: &mut Vec<RestoreWarning>,
+        progress: &Progress,
+    ) -> bool {
+        if !self.may_have_wrong_flags {
+            return false;
+        }
+        let do_match = self.reader().do_flags_match_metadata(warnings, progress);
+        !do_match.unwrap_or(false)
+    }
+
     /// Calls `on_blob` for each blob, with its mark and whether its metadata is stored. A blob may
     /// be passed more than once. Adds a warning for each column family that cannot be read
     /// completely.
+    ///
+    /// If that is the case for `metadata`, `on_blob` gets the old flags, and the result is a reader
+    /// with which the caller must correct them.
     pub(in crate::restore) fn blobs(
         &self,
         warnings: &mut Vec<RestoreWarning>,
         progress: &Progress,
         mut on_blob: impl FnMut(&BlobId, BlobFacts) -> io::Result<()>,
-    ) -> io::Result<()> {
-        let aggregate =
-            self.scan_blobs(AGGREGATE, warnings, progress, &mut |blob_id, mut known| {
-                // A node discards uploaded metadata if the blob's `is_metadata_stored` is set, even
-                // wrongly. So after lost writes, only a row in `metadata` may set the flag.
-                if self.may_have_wrong_flags {
-                    known.has_metadata = false;
-                }
-                on_blob(blob_id, known)
-            })?;
-
-        if self.needs_metadata() || !aggregate.is_complete() {
-            self.scan_blobs(METADATA, warnings, progress, &mut on_blob)?;
-        }
-        Ok(())
-    }
-
-    /// Calls `on_blob` for each blob in `family`. If any rows are unreadable, adds a warning,
-    /// unless `family` already has one. Fails only if `on_blob` fails.
-    fn scan_blobs(
-        &self,
-        family: &'static str,
-        warnings: &mut Vec<RestoreWarning>,
-        progress: &Progress,
-        on_blob: &mut impl FnMut(&BlobId, BlobFacts) -> io::Result<()>,
-    ) -> io::Result<Scanned> {
-        let mut scanned = self.scan_once(family, progress, on_blob)?;
-        if scanned.error.is_some() {
-            // The error may be transient.
-            scanned = self.scan_once(family, progress, on_blob)?;
+    ) -> io::Result<Option<BlobReader<'_>>> {
+        let reader = self.reader();
+        let mut metadata = None;
+        if self.needs_metadata() {
+            metadata = Some(reader.scan(METADATA, warnings, progress, &mut on_blob)?);
         }
 
-        let is_about_family = |warning: &RestoreWarning| match warning {
-            RestoreWarning::Unread { family: other, .. } => *other == family,
-            _ => false,
-        };
-        if !scanned.is_complete() && !warnings.iter().any(is_about_family) {
-            let cause = scanned.describe_failure(self.has_gap);
-            warnings.push(RestoreWarning::Unread { family, cause });
-        }
-        Ok(scanned)
-    }
-
-    fn scan_once(
-        &self,
-        family: &str,
-        progress: &Progress,
-        on_blob: &mut impl FnMut(&BlobId, BlobFacts) -> io::Result<()>,
-    ) -> io::Result<Scanned> {
-        let mut scanned = Scanned::default();
-        let Some(handle) = self.db.cf_handle(family) else {
-            return Ok(scanned);
-        };
-        // Only the metadata takes long enough to be shown as a separate stage of the progress.
-        let shows_progress = family == METADATA;
-        if shows_progress {
-            progress.enter(READING_METADATA, self.metadata_bytes);
-        }
-
-        // Each block is read only once, so caching is useless.
-        let mut options = ReadOptions::default();
-        options.fill_cache(false);
-        let mut rows = self.db.raw_iterator_cf_opt(handle, options);
-        rows.seek_to_first();
-
-        while let Some((key, value)) = rows.item() {
-            scanned.rows += 1;
-            if shows_progress {
-                progress.advance(value.len() as u64);
+        // A node discards uploaded metadata if the blob's `is_metadata_stored` is set, even
+        // wrongly. So once all rows of `metadata` are known, only they may set the flag.
+        let knows_all_metadata = metadata.as_ref().is_some_and(Scanned::is_complete);
+        let aggregate = reader.scan(AGGREGATE, warnings, progress, &mut |blob_id, mut known| {
+            if knows_all_metadata {
+                known.has_metadata = false;
             }
-            // Every key that a node writes here is a blob ID.
-            if let Ok(key) = key.try_into() {
-                let known = decode_facts(family, value);
-                scanned.unreadable_rows += u64::from(known.is_none());
-                // Even a blob with an unreadable row gets a row in the new table, so that the node
-                // eventually deletes its data.
-                on_blob(&BlobId::new(key), known.unwrap_or_default())?;
-            }
-            rows.next();
+            on_blob(blob_id, known)
+        })?;
+
+        if metadata.is_none() && !aggregate.is_complete() {
+            metadata = Some(reader.scan(METADATA, warnings, progress, &mut on_blob)?);
         }
-        scanned.error = rows.status().err();
-        Ok(scanned)
-    }
-}
-
-/// The result of scanning a column family.
-#[derive(Default)]
-struct Scanned {
-    rows: u64,
-    /// The rows whose value or merge operands this release cannot read.
-    unreadable_rows: u64,
-    /// The error that ended the scan early.
-    error: Option<rocksdb::Error>,
-}
-
-impl Scanned {
-    const fn is_complete(&self) -> bool {
-        self.unreadable_rows == 0 && self.error.is_none()
+        let has_unread_metadata = metadata.is_some_and(|scanned| !scanned.is_complete());
+        Ok(has_unread_metadata.then_some(reader))
     }
 
-    /// Says why the scan is incomplete. If the WAL `has_gap`, a merge operand after the gap may
-    /// need a row that was lost in it.
-    fn describe_failure(&self, has_gap: bool) -> String {
-        let mut causes = Vec::new();
-        if let Some(error) = &self.error {
-            causes.push(error.to_string());
+    fn reader(&self) -> BlobReader<'_> {
+        BlobReader {
+            db: &self.db,
+            has_gap: self.has_gap,
+            metadata_bytes: self.metadata_bytes,
         }
-
-        if self.unreadable_rows > 0 {
-            let reason = if has_gap {
-                "they probably depend on writes that the WAL has lost"
-            } else {
-                "they are corrupt, or newer software wrote them, so check for a newer version of \
-                 this program"
-            };
-            causes.push(format!(
-                "{} of {} rows cannot be decoded: {reason}",
-                self.unreadable_rows, self.rows
-            ));
-        }
-        causes.join("; ")
     }
 }
 
@@ -591,32 +517,6 @@ fn retry_once<T>(read: impl Fn() -> Result<T, OpenError>) -> Result<T, OpenError
 /// Whether `error` shows that files are damaged, and not just that they could not be read.
 fn is_corruption(error: &OpenError) -> bool {
     error.is_verdict() || matches!(error, OpenError::AheadOfLogs { .. })
-}
-
-/// Decodes from a `row` of `family` whether the blob is invalid, and whether its metadata is
-/// stored. Returns `None` if the row cannot be decoded.
-fn decode_facts(family: &str, row: &[u8]) -> Option<BlobFacts> {
-    if family == METADATA {
-        return Some(BlobFacts {
-            invalid: None,
-            has_metadata: true,
-        });
-    }
-
-    let row = match BlobInfo::decode(row).ok()? {
-        BlobInfo::V1(row) => row.into(),
-        BlobInfo::V2(row) => row,
-    };
-    Some(match row {
-        BlobInfoV2::Invalid { epoch, event } => BlobFacts {
-            invalid: Some((epoch, event)),
-            has_metadata: false,
-        },
-        BlobInfoV2::Valid(row) => BlobFacts {
-            invalid: None,
-            has_metadata: row.is_metadata_stored,
-        },
-    })
 }
 
 fn size_of_files(family: &Family) -> u64 {

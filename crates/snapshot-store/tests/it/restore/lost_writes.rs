@@ -234,6 +234,27 @@ fn repair_rechecks_which_blobs_have_metadata_after_a_node_ran_on_a_truncated_wal
 }
 
 #[test]
+fn repair_with_point_in_time_corrects_the_flags_even_if_the_tables_already_match() {
+    // The first leaves flags without metadata, and the second leaves metadata without flags.
+    for flushed in [AGGREGATE, METADATA] {
+        let node = Node::flushing(&[flushed]);
+        node.older.damage(Damage::Truncated);
+        drop(create_database(&node.db));
+        let file = snapshot(node.dir.path());
+        restored(&file, &node.db, &options(true)).unwrap();
+
+        let mut keeping = recovering();
+        keeping.keep_old = true;
+        // The backup of the first run must not make the second run fail.
+        for action in [Action::Replace, Action::Nothing] {
+            let report = restored(&file, &node.db, &keeping).unwrap();
+            assert_eq!(report.action, action, "{flushed}");
+            node.assert_claims_only_what_it_has();
+        }
+    }
+}
+
+#[test]
 fn repair_of_a_corrupt_wal_reads_no_slivers_from_sst_files() {
     let node = Node::new();
     let manifest = read_manifest(&node.db).unwrap();

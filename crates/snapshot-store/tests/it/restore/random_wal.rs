@@ -1,4 +1,4 @@
-//! Repairs of random databases with one or two damaged logs.
+//! Repairs of random databases with one or two damaged logs, or a corrupt block of `metadata`.
 //!
 //! Real RocksDB writes each database, and the test notes where in which log each write ends. That
 //! gives the exact rows that a repair must leave.
@@ -6,6 +6,7 @@
 //! `WAL_SEEDS=500` tries that many seeds, and `WAL_FIRST=77` begins with that one.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
@@ -14,15 +15,15 @@ use node_tables::{BlobInfo, ColumnFamily};
 use rocksdb::{Options, SstFileWriter, WriteBatch};
 use snapshot_format::Epoch;
 use snapshot_store::Db;
-use snapshot_store::restore::{RestoreWarning, condition};
+use snapshot_store::restore::{Action, RestoreWarning, condition};
 use snapshot_store::wal::{Manifest, read_manifest};
 use test_support::sweep;
 
 use super::model::Numbers;
 use super::older_wal::{blobs_where, has_metadata_flag, keys, recovering};
-use super::replace::snapshot;
+use super::replace::{options, snapshot};
 use super::support::{all_rows, event, names, restored};
-use crate::common::create_database;
+use crate::common::{create_database, db_options};
 
 const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
 const METADATA: &str = "metadata";
@@ -300,6 +301,11 @@ fn assert_repair(seed: u64) {
     assert_eq!(has_warned, is_damage_visible, "{:?}", report.warnings);
     condition(&db).unwrap();
 
+    if random.below(2) == 0 {
+        let repeated = restored(&snapshot(dir.path()), &db, &recovering()).unwrap();
+        assert_eq!(repeated.action, Action::Nothing);
+    }
+
     // The node starts, which flushes the WAL.
     drop(create_database(&db));
     for (family, rows) in all_rows(&db) {
@@ -316,11 +322,91 @@ fn assert_repair(seed: u64) {
     );
 }
 
-#[test]
-fn repair_of_random_wal_damage_keeps_the_writes_before_the_damage_in_each_file() {
+/// Gives many blobs a random flag and, independently, a row of `metadata` that fills a block.
+/// Returns the SST file that then has all metadata.
+fn store_metadata_with_wrong_flags(db: &Path, random: &mut Numbers) -> PathBuf {
+    let node = create_database(db);
+    let [metadata, aggregate] = [METADATA, AGGREGATE].map(|name| node.cf_handle(name).unwrap());
+    for _ in 0..60 {
+        let blob = random.id();
+        let flag = BlobInfoOperand::MarkMetadataStored(random.below(2) == 0);
+        node.merge_cf(aggregate, blob, flag.encode()).unwrap();
+        if random.below(3) > 0 {
+            let value: Vec<u8> = (0..160).flat_map(|_| random.id()).collect();
+            node.put_cf(metadata, blob, value).unwrap();
+        }
+    }
+    node.compact_range_cf::<&[u8], &[u8]>(metadata, None, None);
+    drop(node);
+
+    let manifest = read_manifest(db).unwrap();
+    let files = &manifest.family(METADATA).unwrap().tables;
+    let (number, _) = files.iter().max_by_key(|(_, file)| file.size).unwrap();
+    db.join(format!("{number:06}.sst"))
+}
+
+fn assert_repair_with_corrupt_metadata(seed: u64) {
+    println!("WAL_FIRST={seed} WAL_SEEDS=1");
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    let file = snapshot(dir.path());
+    let mut random = Numbers(seed);
+    Node::create(&db, &mut random).run();
+    let table = store_metadata_with_wrong_flags(&db, &mut random);
+    if random.below(2) == 0 {
+        // This makes the tables match the snapshot, but keeps the wrong flags.
+        restored(&file, &db, &options(true)).unwrap();
+    }
+    let mut expected = keys(&db, AGGREGATE);
+    let flagged_before = blobs_where(&db, has_metadata_flag);
+
+    let intact = fs::read(&table).unwrap();
+    let mut corrupt = intact.clone();
+    // The file ends with its index and properties, without which it cannot be opened.
+    let data_bytes = intact.len() as u32 * 9 / 10;
+    for bit in 0..=random.below(3) {
+        corrupt[random.below(data_bytes) as usize] ^= 1 << bit;
+    }
+    fs::write(&table, corrupt).unwrap();
+
+    let reader = Db::open_cf_for_read_only(&db_options(), &db, [METADATA], false).unwrap();
+    let metadata = reader.cf_handle(METADATA).unwrap();
+    expected.retain(|blob| match reader.get_cf(metadata, blob) {
+        Ok(row) => row.is_some(),
+        Err(_) => flagged_before.contains(blob),
+    });
+    drop(reader);
+
+    for action in [Action::Replace, Action::Nothing] {
+        let report = restored(&file, &db, &recovering()).unwrap();
+        assert_eq!(report.action, action);
+        let warnings = format!("{:?}", report.warnings);
+        assert!(
+            warnings.contains(r#"Unread { family: "metadata""#),
+            "{warnings}"
+        );
+    }
+
+    // The helper reads all column families, so it needs the intact file.
+    fs::write(&table, intact).unwrap();
+    assert!(
+        blobs_where(&db, has_metadata_flag) == expected,
+        "a flag is wrong"
+    );
+}
+
+fn seeds() -> Range<u64> {
     let number = |name, default| env::var(name).map_or(default, |text| text.parse().unwrap());
     let first = number("WAL_FIRST", 0);
-    for seed in first..first + number("WAL_SEEDS", sweep::size(8, 40)) {
-        assert_repair(seed);
-    }
+    first..first + number("WAL_SEEDS", sweep::size(8, 40))
+}
+
+#[test]
+fn repair_of_random_wal_damage_keeps_the_writes_before_the_damage_in_each_file() {
+    seeds().for_each(assert_repair);
+}
+
+#[test]
+fn repair_with_random_corrupt_metadata_blocks_corrects_only_the_flags_of_readable_rows() {
+    seeds().for_each(assert_repair_with_corrupt_metadata);
 }
