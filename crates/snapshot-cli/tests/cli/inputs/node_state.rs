@@ -110,8 +110,11 @@ fn commands_suggest_a_repair_if_tables_were_dropped_from_the_database() {
             assert_advises_repair(&host, line, 3, "tables were dropped");
         }
         assert_advises_repair(&host, IF_ABSENT, 3, "has a database, but");
+        let warning = host.run("check db --files").exits(0).stderr;
+        assert!(warning.contains("tables were dropped"), "{warning}");
 
         host.run(REPAIR).exits(0);
         host.run(STATUS).exits(0);
+        assert_eq!(host.run("check db --files").exits(0).stderr, "");
     }
 }
