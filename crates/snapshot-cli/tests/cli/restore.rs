@@ -1,5 +1,6 @@
 //! `restore`: the databases that it builds, its output, and the inputs that it rejects.
 
+mod access;
 mod checks;
 mod cleanup;
 mod disk_space;

@@ -1,18 +1,22 @@
 //! Operations on files and processes that need Linux's system calls or `/proc`. `other.rs` has the
 //! fallbacks for other Unix systems.
 
+mod open_files;
+
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::num::NonZeroU64;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use rustix::fs::{
     Advice, AtFlags, CWD, FallocateFlags, MemfdFlags, Mode, OFlags, StatxAttributes, StatxFlags,
     statx,
 };
 use rustix::io::Errno;
+
+use self::open_files::writes_database;
 
 /// The directory that lists the open files of this process.
 pub(crate) const DESCRIPTORS: &str = "/proc/self/fd";
@@ -169,77 +173,20 @@ pub fn program_name(pid: u32) -> Option<String> {
     Some(name.trim_end().to_owned())
 }
 
-/// Finds a process that has the RocksDB database in `dir` open for writing, even if the lock file
-/// was deleted. It sees only the processes whose open files this user may list.
+/// Finds a process that has the RocksDB database in `dir` open for writing, even if its files were
+/// deleted or moved aside. It sees only the processes whose open files this user may list.
 #[must_use]
 pub fn database_writer(dir: &Path) -> Option<u32> {
-    let dir = fs::metadata(dir).ok()?;
     let processes = fs::read_dir("/proc").ok()?;
     let mut pids = processes.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
 
     // RocksDB always has background threads. A process with one thread may be a newly forked child,
     // which shares its parent's open files only until it calls `exec`.
-    pids.find(|&pid| has_several_threads(pid) && writes_database(pid, &dir) && !is_dying(pid))
+    pids.find(|&pid| has_several_threads(pid) && writes_database(pid, dir) && !is_dying(pid))
 }
 
 fn has_several_threads(pid: u32) -> bool {
     fs::read_dir(format!("/proc/{pid}/task")).is_ok_and(|mut threads| threads.nth(1).is_some())
-}
-
-/// Whether the process has the directory `dir` open, and also has a `MANIFEST-*` file in it open
-/// for writing, as RocksDB does. A backup program opens the manifest only for reading.
-///
-/// The database is identified by the inode of its directory. Paths cannot be compared, because they
-/// differ in a container. Neither can the manifest's inode, because a copy made with `cp -al`
-/// shares it.
-fn writes_database(pid: u32, dir: &Metadata) -> bool {
-    let files = open_files(pid);
-    for manifest in files.iter().filter(|file| file.is_writable_manifest()) {
-        let is_its_directory = |file: &&OpenFile| manifest.path.parent() == Some(&file.path);
-        if let Some(directory) = files.iter().find(is_its_directory)
-            && let Ok(metadata) = fs::metadata(&directory.descriptor)
-            && is_same_file(&metadata, dir)
-        {
-            return true;
-        }
-    }
-    false
-}
-
-/// A file that some process has open.
-struct OpenFile {
-    /// The symlink in `/proc/PID/fd`.
-    descriptor: PathBuf,
-    /// The target of that symlink. If the process runs in a container, this path may name a
-    /// different file outside the container.
-    path: PathBuf,
-}
-
-impl OpenFile {
-    fn is_writable_manifest(&self) -> bool {
-        let name = self.path.file_name().unwrap_or_default();
-        if !name.as_encoded_bytes().starts_with(b"MANIFEST-") {
-            return false;
-        }
-        // The permissions of the symlink show how the file was opened.
-        fs::symlink_metadata(&self.descriptor).is_ok_and(|link| !link.permissions().readonly())
-    }
-}
-
-/// The open files of a process; none if it has ended, or if this user may not list them.
-fn open_files(pid: u32) -> Vec<OpenFile> {
-    let Ok(entries) = fs::read_dir(format!("/proc/{pid}/fd")) else {
-        return Vec::new();
-    };
-
-    let mut files = Vec::new();
-    for entry in entries.map_while(Result::ok) {
-        let descriptor = entry.path();
-        if let Ok(path) = fs::read_link(&descriptor) {
-            files.push(OpenFile { descriptor, path });
-        }
-    }
-    files
 }
 
 /// Whether the process was killed, but still has its locks because the kernel has not cleaned up

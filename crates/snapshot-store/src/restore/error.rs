@@ -5,6 +5,7 @@
 //! [`Obstacle`] lists the simple findings, which consist of a path and a fixed message.
 
 use std::error::Error;
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -13,7 +14,8 @@ use snapshot_format::{BlobId, Digest, Epoch};
 use super::options::CursorError;
 use crate::check::CheckError;
 use crate::create_error::CreateError;
-use crate::database::OpenError;
+use crate::database::{OpenError, unreadable};
+use crate::files::if_exists;
 use node_tables::TooManyObjects;
 use snapshot_file::chunks::ChunkFileError;
 use snapshot_file::publish::PublishError;
@@ -282,6 +284,12 @@ impl From<OpenError> for Finding {
 }
 
 impl Finding {
+    /// Returns a finding if `file` exists, but cannot be opened for reading.
+    pub(super) fn if_unreadable(file: &Path) -> Option<Self> {
+        let error = if_exists(File::open(file)).err()?;
+        Some(unreadable(file)(error).into())
+    }
+
     /// Whether this finding shows that the snapshot is not the expected one.
     #[must_use]
     pub const fn is_verdict(&self) -> bool {

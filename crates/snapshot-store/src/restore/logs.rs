@@ -15,10 +15,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rocksdb_logs::Cut;
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use snapshot_file::Progress;
 use snapshot_file::filesystem::{self, Owner};
 
-use super::error::{Obstacle, RestoreError, cannot};
+use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::target_lock::TargetLock;
 use crate::files::{copy_file, if_exists, logs_in, name_before_restore};
 
@@ -66,6 +68,24 @@ impl LogLengths {
 /// Returns the cuts that make their log shorter.
 fn effective_cuts(cuts: &[Cut]) -> impl DoubleEndedIterator<Item = &Cut> {
     cuts.iter().filter(|cut| cut.to < cut.from)
+}
+
+/// Returns an obstacle if this user may not apply one of the `cuts`. A log may be cut after the
+/// switch, when a failure would leave a database that no node can open.
+pub(super) fn find_obstacle_to_cuts(cuts: &[Cut]) -> Option<Finding> {
+    for cut in effective_cuts(cuts) {
+        let log = &cut.path;
+        if filesystem::is_immutable(log) {
+            return Some(Obstacle::Immutable.at(log));
+        }
+
+        // `detach_from_backups` replaces a hard-linked log by this user's own copy.
+        let is_hard_linked = fs::metadata(log).is_ok_and(|metadata| metadata.nlink() > 1);
+        if !is_hard_linked && access(log, Access::WRITE_OK) == Err(Errno::ACCESS) {
+            return Some(Obstacle::NoPermission.at(log));
+        }
+    }
+    None
 }
 
 /// Replaces each hard-linked log that the `cuts` shorten by an equal copy, durably. Otherwise the

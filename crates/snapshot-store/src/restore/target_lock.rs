@@ -47,11 +47,7 @@ impl TargetLock {
     /// [`RestoreError::Refused`] if another process has the lock or is writing to the database, or
     /// another error if the lock file cannot be created.
     pub fn take(target: &Path) -> Result<Self, RestoreError> {
-        // If the lock file of a running node was deleted or replaced, taking the lock would
-        // succeed. So first look for a process that is writing to the database.
-        if let Some(pid) = os::database_writer(target) {
-            return Err(in_use_finding(target, Some(pid)).into());
-        }
+        require_no_writer(target)?;
 
         let read_error = cannot("read", target);
         let has_database = exists(&target.join("CURRENT")).map_err(&read_error)?;
@@ -146,6 +142,15 @@ impl Drop for TargetLock {
             // This fails for a directory that is not empty.
             let _ = fs::remove_dir(&self.target);
         }
+    }
+}
+
+/// Fails if a process is writing to a database in `target`. The lock does not show a node whose
+/// lock file was deleted, replaced or moved aside.
+pub(super) fn require_no_writer(target: &Path) -> Result<(), Finding> {
+    match os::database_writer(target) {
+        Some(pid) => Err(in_use_finding(target, Some(pid))),
+        None => Ok(()),
     }
 }
 

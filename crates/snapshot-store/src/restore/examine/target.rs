@@ -27,12 +27,13 @@ use super::startup;
 use super::target_wal::TargetWal;
 use crate::check::{CheckOptions, check_versioned};
 use crate::database::{self, Database, OpenError};
-use crate::files::{exists, if_exists};
+use crate::files::{exists, if_exists, logs_in};
 use crate::restore::error::{Finding, Obstacle, RestoreError, cannot};
+use crate::restore::logs::find_obstacle_to_cuts;
 use crate::restore::options::{MAX_THREADS, RestoreOptions};
 use crate::restore::report::{Action, COMPARING, RestoreWarning};
 use crate::restore::state;
-use crate::restore::target_lock::TargetLock;
+use crate::restore::target_lock::{TargetLock, require_no_writer};
 use crate::restore::workdir::{old_database, staging};
 
 /// A target that has been examined.
@@ -244,6 +245,7 @@ impl Target {
             self.check_creation(preflight).map_err(&unreadable)?;
             // No lock file may appear in a directory that is used for something else.
             if !preflight.findings.is_empty() || !exists(&target).map_err(&unreadable)? {
+                preflight.ok_or_record(require_no_writer(&target));
                 return Ok(());
             }
         }
@@ -320,7 +322,21 @@ impl Target {
 
         if self.options.replace_tables {
             self.check_replacement(preflight)?;
+            self.check_access(preflight)?;
         }
+        Ok(())
+    }
+
+    /// Checks the access to the files that only the installation of the tables uses. It copies
+    /// `IDENTITY`, syncs even obsolete logs, lists the archived logs, and cuts the corrupt ones.
+    fn check_access(&self, preflight: &mut Preflight) -> Result<(), OpenError> {
+        let mut files = logs_in(&self.path).map_err(database::unreadable(&self.path))?;
+        // The slash excludes a regular file of that name.
+        files.extend(["IDENTITY", "archive/"].map(|name| self.path.join(name)));
+
+        let findings = &mut preflight.work_findings;
+        findings.extend(files.iter().filter_map(|file| Finding::if_unreadable(file)));
+        findings.extend(self.wal.cuts().and_then(find_obstacle_to_cuts));
         Ok(())
     }
 

@@ -7,9 +7,11 @@
 //! 3. After the switch, [`rename`] moves the backup to `<name>.old`, where `<name>` is the last
 //!    component of `target`. The backup goes beside `target` if possible, and otherwise inside it.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rocksdb_logs::Cut;
@@ -155,8 +157,8 @@ pub(in crate::restore) struct BackupPlan {
     pub(in crate::restore) bytes_to_copy: u64,
 }
 
-/// Tests the rename and the hard links that a backup of the locked database needs. Adds anything
-/// that would prevent the backup to `findings`.
+/// Tests the rename, the hard links and the reads that a backup of the locked database needs. Adds
+/// anything that would prevent the backup to `findings`.
 pub(in crate::restore) fn plan_backup(
     lock: &TargetLock,
     findings: &mut Vec<Finding>,
@@ -177,14 +179,20 @@ fn try_place_and_links(target: &Path, findings: &mut Vec<Finding>) -> io::Result
         files.tables.iter().partition(|file| is_immutable(file));
     findings.extend(immutable.iter().map(|file| Obstacle::Immutable.at(file)));
 
-    let trial = create_trial_dir(target)?;
-    if let Some(file) = linkable.first()
-        && let Err(finding) = link(target, file, &same_name_in(&trial, file))
-    {
-        findings.push(finding);
+    // The permission to link a file depends on its owner and mode, so try one file of each kind.
+    let mut samples = BTreeMap::new();
+    for file in linkable {
+        let metadata = fs::symlink_metadata(file)?;
+        samples.insert((metadata.uid(), metadata.gid(), metadata.mode()), file);
     }
+
+    let trial = create_trial_dir(target)?;
+    let try_link = |file: &&PathBuf| link(target, file, &same_name_in(&trial, file)).err();
+    findings.extend(samples.values().find_map(try_link));
     let to_copy = files.link_others(&trial);
     fs::remove_dir_all(&trial)?;
+
+    findings.extend(to_copy.iter().copied().filter_map(Finding::if_unreadable));
     Ok(BackupPlan {
         place,
         bytes_to_copy: total_size(&to_copy)?,

@@ -1,5 +1,5 @@
-//! A repair must not run under a node whose file `LOCK` was deleted, but must accept a copy of the
-//! database without that file.
+//! A repair must not run under a node whose file `LOCK` was deleted or moved, but must accept a
+//! copy of the database without that file.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -36,6 +36,43 @@ fn repair_detects_a_running_node_even_if_its_lock_file_was_deleted() {
         drop(node);
         restored(&file, &db, &options(true)).unwrap();
         assert_replaced(&db);
+    }
+}
+
+#[cfg(all(target_os = "linux", not(portable_os)))]
+#[test]
+fn restore_detects_a_running_node_even_if_its_files_were_moved_aside() {
+    for (script, is_repair) in [
+        (
+            "mkdir db/broken && mv db/[[:digit:][:upper:]]* db/broken",
+            false,
+        ),
+        ("mkdir broken && mv db/* broken && mv broken/LOG db", false),
+        ("mv db broken", false),
+        ("rm -r db && mkdir db", false),
+        ("mv db broken && mv backup db", true),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let file = snapshot(dir.path());
+        let db = dir.path().join("db");
+        node_database(&dir.path().join("backup"));
+        let node = create_database(&db);
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", script]).current_dir(&dir);
+        assert!(shell.status().unwrap().success());
+
+        // A dry run only makes the plan.
+        let source = Source::open(std::slice::from_ref(&file)).unwrap();
+        let planned = Plan::new(source, &db, &options(is_repair))
+            .unwrap()
+            .require_clear();
+        let error = planned.expect_err(script).to_string();
+        assert!(error.contains("is in use by process"), "{script}: {error}");
+        restored(&file, &db, &options(is_repair)).expect_err(script);
+        restored(&file, &dir.path().join("other"), &options(false)).expect(script);
+
+        drop(node);
+        restored(&file, &db, &options(is_repair)).expect(script);
     }
 }
 

@@ -1,0 +1,141 @@
+//! Finds out from the open files of a process whether it writes to a RocksDB database.
+//!
+//! A database is identified by the inode of its directory. Paths cannot be compared, because they
+//! differ in a container. Neither can the manifest's inode, because a copy made with `cp -al`
+//! shares it.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read as _};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+
+/// Whether the process has the database in `dir` open for writing.
+pub(super) fn writes_database(pid: u32, dir: &Path) -> bool {
+    let files = open_files(pid);
+    // A reader or a backup program opens the database's manifest only for reading.
+    let mut manifests = files.iter().filter(|file| file.is_writable("MANIFEST-"));
+    manifests
+        .any(|manifest| is_in(dir, manifest, &files) || was_moved_from(dir, manifest, &files, pid))
+}
+
+/// Whether `file` is in `dir`, and that directory is open too, as it is in RocksDB.
+fn is_in(dir: &Path, file: &OpenFile, files: &[OpenFile]) -> bool {
+    let directory = files
+        .iter()
+        .find(|other| file.path.parent() == Some(&other.path));
+    directory.is_some_and(|directory| has_inode(dir, fs::metadata(&directory.descriptor)))
+}
+
+/// Whether the process opened its database in `dir`, wherever `manifest` is now. RocksDB goes on
+/// creating and deleting files at the original path, which only its `LOG` still shows.
+fn was_moved_from(dir: &Path, manifest: &OpenFile, files: &[OpenFile], pid: u32) -> bool {
+    // A backup program writes copies of the manifest and of `LOG`, but locks no `LOCK`.
+    if !files
+        .iter()
+        .any(|file| file.is_writable("LOCK") && file.is_locked(pid))
+    {
+        return false;
+    }
+
+    // The database's own `LOG` has moved with the manifest, or has stayed behind.
+    files
+        .iter()
+        .filter(|file| file.is_writable("LOG"))
+        .filter(|log| log.path.parent() == manifest.path.parent() || is_in(dir, log, files))
+        .filter_map(database_path_in)
+        .any(|path| leads_to(dir, &path, pid))
+}
+
+/// Reads the path of the database from the header of RocksDB's `LOG`.
+fn database_path_in(log: &OpenFile) -> Option<PathBuf> {
+    const HEADER_BYTES: u64 = 64 << 10;
+
+    // Reading from a pipe could block.
+    if !log.descriptor.is_file() {
+        return None;
+    }
+    let mut header = Vec::new();
+    let file = File::open(&log.descriptor).ok()?;
+    file.take(HEADER_BYTES).read_to_end(&mut header).ok()?;
+
+    let header = String::from_utf8_lossy(&header);
+    let (_, rest) = header.split_once(" SST files in ")?;
+    let (path, _) = rest.split_once(" dir, Total Num: ")?;
+    Some(path.into())
+}
+
+/// Whether `path` leads the process to `dir`, or will do so once `dir` is created.
+fn leads_to(dir: &Path, path: &Path, pid: u32) -> bool {
+    if has_inode(dir, metadata_for_process(path, pid)) {
+        return true;
+    }
+    let (Some(dir_parent), Some(path_parent)) = (dir.parent(), path.parent()) else {
+        return false;
+    };
+    !dir.exists()
+        && dir.file_name() == path.file_name()
+        && has_inode(dir_parent, metadata_for_process(path_parent, pid))
+}
+
+/// Resolves `path` as the process would: with its working directory, its root and its mounts.
+fn metadata_for_process(path: &Path, pid: u32) -> io::Result<Metadata> {
+    let root = File::open(format!("/proc/{pid}/root"))?;
+    let absolute = fs::read_link(format!("/proc/{pid}/cwd"))?.join(path);
+    let flags = OFlags::PATH | OFlags::CLOEXEC;
+    let opened = openat2(root, absolute, flags, Mode::empty(), ResolveFlags::IN_ROOT)?;
+    File::from(opened).metadata()
+}
+
+/// Whether `dir` is the file that `other` describes.
+fn has_inode(dir: &Path, other: io::Result<Metadata>) -> bool {
+    let (Ok(dir), Ok(other)) = (fs::metadata(dir), other) else {
+        return false;
+    };
+    (dir.dev(), dir.ino()) == (other.dev(), other.ino())
+}
+
+/// A file that some process has open.
+struct OpenFile {
+    /// The symlink in `/proc/PID/fd`.
+    descriptor: PathBuf,
+    /// The target of that symlink. If the process runs in a container, this path may name a
+    /// different file outside the container.
+    path: PathBuf,
+}
+
+impl OpenFile {
+    /// Whether the file is open for writing, and its name starts with `prefix`.
+    fn is_writable(&self, prefix: &str) -> bool {
+        let name = self.path.file_name().unwrap_or_default();
+        if !name.as_encoded_bytes().starts_with(prefix.as_bytes()) {
+            return false;
+        }
+        // The permissions of the symlink show how the file was opened.
+        fs::symlink_metadata(&self.descriptor).is_ok_and(|link| !link.permissions().readonly())
+    }
+
+    /// Whether the process `pid`, which has this file open, holds a lock on it.
+    fn is_locked(&self, pid: u32) -> bool {
+        let number = self.descriptor.file_name().unwrap_or_default().display();
+        let info = fs::read_to_string(format!("/proc/{pid}/fdinfo/{number}"));
+        info.is_ok_and(|info| info.contains("\nlock:"))
+    }
+}
+
+/// The open files of a process; none if it has ended, or if this user may not list them.
+fn open_files(pid: u32) -> Vec<OpenFile> {
+    let Ok(entries) = fs::read_dir(format!("/proc/{pid}/fd")) else {
+        return Vec::new();
+    };
+
+    let mut files = Vec::new();
+    for entry in entries.map_while(Result::ok) {
+        let descriptor = entry.path();
+        if let Ok(path) = fs::read_link(&descriptor) {
+            files.push(OpenFile { descriptor, path });
+        }
+    }
+    files
+}
