@@ -3,9 +3,13 @@
 //! A node does not fetch metadata that was lost with a damaged WAL, so the operator copies it from
 //! a peer (`docs/recovery.md`, "Lost metadata").
 //!
-//! Each blob's row in `aggregate_blob_info` has the flag `is_metadata_stored`. A repair corrects
-//! these flags, and the node updates them whenever it stores or deletes metadata. So this check
-//! need not read the column family `metadata`, which can be as large as 100 GB.
+//! This check reads each blob's flag `is_metadata_stored` in `aggregate_blob_info`, and not the
+//! column family `metadata`, which can be as large as 100 GB. A repair with `point-in-time`
+//! corrects these flags, and the node sets a flag whenever it stores metadata.
+//!
+//! Garbage collection deletes metadata without clearing the flag. It normally deletes the whole row
+//! too, but keeps a row that still counts an expired object. If such a blob is certified again,
+//! this check misses it (`docs/troubleshooting.md`, "When a repair reads all metadata").
 
 use std::fmt::Write as _;
 use std::path::Path;
