@@ -17,7 +17,7 @@ const OBSTACLES: [(&str, &str, &str); 6] = [
     ),
     ("chmod 0 IDENTITY", "", "IDENTITY"),
     ("touch 000001.log", "", "000001.log"),
-    ("mkdir archive", "", "archive"),
+    ("mkdir -p archive; chmod 0 archive", "", "archive"),
     (
         "log=$(ls *.log | tail -n 1); seq 10000 >> $log; chmod 444 $log",
         "--wal-recovery point-in-time",

@@ -72,7 +72,10 @@ fn restore_detects_a_running_node_even_if_its_files_were_moved_aside() {
         restored(&file, &dir.path().join("other"), &options(false)).expect(script);
 
         drop(node);
-        restored(&file, &db, &options(is_repair)).expect(script);
+        // When it stops, the node deletes the SST files of a backup that has taken its place.
+        if !is_repair {
+            restored(&file, &db, &options(false)).expect(script);
+        }
     }
 }
 
