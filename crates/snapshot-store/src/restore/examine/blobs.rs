@@ -1,4 +1,4 @@
-//! Reads which blobs are invalid, and which have metadata, from the database that a restore repairs.
+//! Reads from the database under repair which blobs are invalid, and which have metadata.
 //!
 //! RocksDB ends a scan at the first corrupt block. So only a complete scan of `metadata` shows that
 //! a blob has no metadata. After an incomplete scan, each blob must be looked up.
