@@ -87,20 +87,18 @@ fn subprocess_helper_for_the_golden_vector_tests() -> anyhow::Result<()> {
 }
 
 #[test]
-fn golden_vector_check_names_missing_unexpected_and_modified_files() {
+fn golden_vector_check_names_missing_and_modified_files() {
     let vectors = Vectors::copy();
     let sh = &vectors.sh;
     let released = vectors.checksums();
 
     sh.remove_path(REJECTED).unwrap();
     sh.write_file("v1/accept/sealed-empty.txt", "x").unwrap();
-    sh.write_file("trust/stray.txt", "x").unwrap();
     let error = vectors.regenerate(&["--check"]).unwrap_err();
     for expected in [
-        "trust/stray.txt is not wanted",
         "v1/accept/sealed-empty.txt differs",
         "v1/reject/counted-keys-equal-pool.bin is missing",
-        ": 3 findings",
+        ": 2 findings",
     ] {
         assert!(error.contains(expected), "{error}");
     }
@@ -123,13 +121,30 @@ fn changing_or_deleting_a_released_golden_vector_requires_the_allow_break_option
     let with_deleted_vector = format!("{manifest}reject/sealed-gone.bin\t1\t0x0\n");
     sh.write_file("v1/MANIFEST", with_deleted_vector).unwrap();
     vectors.assert_needs_allow_break();
-    sh.write_file("v1/MANIFEST", manifest).unwrap();
-
-    let stray = "v1/reject/sealed-of-old.bin";
-    sh.write_file(stray, "x").unwrap();
-    vectors.assert_needs_allow_break();
     vectors.regenerate(&["--allow-break"]).unwrap();
-    assert!(!sh.path_exists(stray));
+    assert_eq!(sh.read_file("v1/MANIFEST").unwrap(), manifest);
+}
+
+#[test]
+fn regen_golden_names_unlisted_files_and_never_deletes_them() {
+    let vectors = Vectors::copy();
+    let unlisted = [
+        "trust/notes.txt",
+        "v1/reject/sealed-new.bin",
+        "v2/accept/counted-new.bin",
+    ];
+    for name in unlisted {
+        vectors.sh.write_file(name, "written by hand").unwrap();
+    }
+    let before = vectors.checksums();
+
+    for options in [&[][..], &["--check"], &["--allow-break"]] {
+        let error = vectors.regenerate(options).unwrap_err();
+        let expected = format!("not listed: {}", unlisted.join(", "));
+        assert!(error.contains(&expected), "{error}");
+        assert!(!error.contains(RELEASED), "{error}");
+        assert_eq!(vectors.checksums(), before, "something was written");
+    }
 }
 
 /// If `snapshot-format` swapped two fields in both its encoder and its decoder, the bytes would not

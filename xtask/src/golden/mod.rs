@@ -18,6 +18,7 @@ mod vector;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use test_support::golden::RELEASED;
@@ -38,6 +39,23 @@ invalid-blobs-statement | what is signed about invalid-blobs/accept/typical.bin"
 /// Files by their path below `golden-vectors/`.
 type Files = BTreeMap<String, Vec<u8>>;
 
+/// The error for files that belong to no listed vector. They may be written by hand, and the task
+/// could not generate them again, so it never deletes them.
+#[derive(Debug)]
+struct Unlisted(Vec<String>);
+
+impl fmt::Display for Unlisted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "these files in golden-vectors/ are not listed: {}; list a new vector in \
+             xtask/src/golden/accept.rs or rejected.txt, and move any other file away unless it \
+             was released",
+            self.0.join(", ")
+        )
+    }
+}
+
 /// Writes the vectors of all format versions or, with `check`, only compares them with the files.
 ///
 /// Unless `allow_break` is given, nothing is written if a vector would change or disappear. Nothing
@@ -45,8 +63,8 @@ type Files = BTreeMap<String, Vec<u8>>;
 pub(crate) fn run(check: bool, allow_break: bool) -> Result<()> {
     regenerate(check, allow_break).map_err(|error| {
         // `RELEASED` tells the developer to undo a change to the format. That is the wrong advice
-        // if a new vector merely needs code that does not exist yet.
-        if error.is::<Unimplemented>() {
+        // if a new vector merely needs code or a line that does not exist yet.
+        if error.is::<Unimplemented>() || error.is::<Unlisted>() {
             return error;
         }
         anyhow!("{error:#}\n\n{RELEASED}")
@@ -63,6 +81,13 @@ fn regenerate(check: bool, allow_break: bool) -> Result<()> {
     wanted.extend(trust_dumps(&sh)?);
     let on_disk = read_generated_files(&sh)?;
 
+    let unlisted: Vec<String> = on_disk
+        .keys()
+        .filter(|name| !wanted.contains_key(*name))
+        .cloned()
+        .collect();
+    ensure!(unlisted.is_empty(), Unlisted(unlisted));
+
     let differences = differences(&on_disk, &wanted);
     if check {
         let summary = "golden-vectors/ is not what `cargo xtask regen-golden` writes";
@@ -74,21 +99,18 @@ fn regenerate(check: bool, allow_break: bool) -> Result<()> {
             fail_if_any(&breaking_changes(&on_disk, &wanted), summary)?;
         }
         update_files(&sh, &on_disk, &wanted)?;
-        print::note(&format!("{} files written or removed", differences.len()));
+        print::note(&format!("{} files written", differences.len()));
     }
     print::note(&format!("vectors: {counts}"));
     Ok(())
 }
 
-/// Writes the files that are missing or differ, and removes the unwanted files.
+/// Writes the files that are missing or differ.
 fn update_files(sh: &Shell, on_disk: &Files, wanted: &Files) -> Result<()> {
     for (name, bytes) in wanted {
         if on_disk.get(name) != Some(bytes) {
             sh.write_file(name, bytes)?;
         }
-    }
-    for name in on_disk.keys().filter(|name| !wanted.contains_key(*name)) {
-        sh.remove_path(name)?;
     }
     Ok(())
 }
@@ -153,13 +175,11 @@ fn read_generated_files(sh: &Shell) -> Result<Files> {
 
 /// Lists the differences between the files on disk and the wanted ones, one line for each file.
 fn differences(on_disk: &Files, wanted: &Files) -> Vec<String> {
-    let names: BTreeSet<&String> = on_disk.keys().chain(wanted.keys()).collect();
-    let differences = names.into_iter().filter_map(|name| {
-        let word = match (on_disk.get(name), wanted.get(name)) {
-            (Some(old), Some(new)) if old == new => return None,
-            (Some(_), Some(_)) => "differs",
-            (None, _) => "is missing",
-            (_, None) => "is not wanted",
+    let differences = wanted.iter().filter_map(|(name, new)| {
+        let word = match on_disk.get(name) {
+            Some(old) if old == new => return None,
+            Some(_) => "differs",
+            None => "is missing",
         };
         Some(format!("{name} {word}"))
     });
