@@ -169,7 +169,9 @@ fn publish_and_fetch_transfer_the_list_of_invalid_blobs_with_its_snapshot() {
     let publish = "publish c.bin --n-shards 10 --to store";
     let published = command(dir, publish).exits(0);
     let (text, warned) = (published.text(), published.stderr);
-    assert!(warned.contains("to another network"), "{warned}");
+    for possible_cause in ["was restored without", "another network"] {
+        assert!(warned.contains(possible_cause), "{warned}");
+    }
     assert!(
         text.contains("11/snapshot_epoch_11.invalid-blobs"),
         "{text}"

@@ -17,7 +17,9 @@ use crate::advice::hint::advice_on_mounting;
 use crate::advice::mount;
 use crate::advice::verbatim::suggested;
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::{Blob, InputPath, Summary, note_delay, require_whole, with_store};
+use crate::input::{
+    Blob, InputPath, Summary, note_delay, require_whole, with_store, writing_command_for_other_node,
+};
 use crate::output::{Escaped, Output, replace_if};
 
 /// A verified snapshot, and everything that is published with it.
@@ -85,11 +87,14 @@ impl<'a> Publication<'a> {
         if let Some(first) = foreign.first() {
             let ListAdvice { command, option } = ListAdvice::new(self.args, self.epoch());
             out.warn(format_args!(
-                "the list of invalid blobs belongs to another network or snapshot: this snapshot \
-                 has no certified object for {} of its {} blobs (first: {first}); run {}, \
-                 then publish again{option}",
+                "this snapshot has no certified object for {} of the {} blobs in the partial list \
+                 of invalid blobs (first: {first}); if the list's node was restored without a \
+                 complete list or has missed events, replace the list with the result of {} on \
+                 another node; otherwise it is probably for another network or snapshot, so run \
+                 {}; then publish again{option}",
                 foreign.len(),
                 list.blobs().len(),
+                suggested(&writing_command_for_other_node(self.epoch())),
                 suggested(&format!("{command} --force"))
             ));
         }

@@ -172,15 +172,7 @@ impl ExpectArgs {
 
     fn content_difference(&self, name: &str, summary: &Summary) -> Option<CliError> {
         let content = summary.content?;
-        let version = summary.version;
-        let remark = if version == FormatVersion::V1 {
-            String::new()
-        } else {
-            format!(
-                "; this snapshot has format version {version}, and the same tables have a \
-                 different content digest in version 1"
-            )
-        };
+        let remark = remark_on_version(name, summary.version);
         digest_mismatch(
             name,
             "content digest",
@@ -192,9 +184,10 @@ impl ExpectArgs {
 
     fn file_difference(&self, name: &str, summary: &Summary) -> Option<CliError> {
         let error = mismatch(name, "file digest", self.expect_digest, summary.digest)?;
+        let remark = remark_on_version(name, summary.version);
         Some(CliError::unexpected(format!(
-            "{error}; `blob-snapshot digest` prints the content digest, which is the same in both \
-             framings and with any event cursor"
+            "{error}{remark}; `blob-snapshot digest` prints the content digest, which is the same \
+             in both framings and with any event cursor"
         )))
     }
 
@@ -252,6 +245,21 @@ impl ExpectArgs {
             None
         }
     }
+}
+
+/// Continues the message about an unexpected digest of the input `name`: correct rows also fail if
+/// the expected digest is from another format version.
+fn remark_on_version(name: &str, version: FormatVersion) -> String {
+    if matches!(InputPath::of(name.into()), InputPath::Database(_)) {
+        return format!(
+            "; the database was read in format version {version}, so pass --format-version if the \
+             expected digest is from another version"
+        );
+    }
+    format!(
+        "; this snapshot has format version {version}, and the same tables have a different digest \
+         in other versions"
+    )
 }
 
 /// The name that messages use for the digest of a list of invalid blobs.

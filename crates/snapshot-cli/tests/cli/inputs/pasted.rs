@@ -206,3 +206,22 @@ fn commands_accept_a_blob_id_in_base64_or_in_decimal() {
         }
     }
 }
+
+#[test]
+#[cfg(feature = "database")]
+fn digest_mismatch_names_the_format_version() {
+    let dir = with_snapshot();
+    let dir = dir.path();
+    crate::support::checkpoint(dir);
+    let in_version_2 = "digest checkpoint_epoch_11 --format-version 2 --json";
+    let report = command(dir, in_version_2).exits(0).json();
+
+    for kind in ["content", "digest"] {
+        let digest = report["inputs"][0][kind].as_str().expect("a digest");
+        let expect = format!("--quiet --expect-{kind} {digest}");
+        command(dir, &format!("digest checkpoint_epoch_11 {expect}"))
+            .refused(1, &["read in format version 1", "--format-version"]);
+        command(dir, &format!("verify s.bin {expect}")).refused(1, &["has format version 1"]);
+        command(dir, &format!("{in_version_2} {expect}")).exits(0);
+    }
+}
