@@ -19,7 +19,7 @@ pub(crate) use snapshot_file::position::{Boundary, Position};
 
 pub(crate) use self::comparison::causes::{CauseReport, Causes, Others, describe_versions};
 pub(crate) use self::comparison::participant::Participant;
-pub(crate) use self::comparison::polls::{Poll, Polls};
+pub(crate) use self::comparison::polls::{PLACEHOLDER_EPOCH, Poll, Polls};
 pub(crate) use self::comparison::row_diff::{DiffEvent, diff_rows, not_comparable};
 pub(crate) use self::comparison::votes::Votes;
 #[cfg(feature = "database")]

@@ -11,11 +11,13 @@ use snapshot_format::{
     BlobId, Encoder, Epoch, Event, FormatVersion, Item, ObjectId, PerObjectBlobInfo,
     PerObjectPooledBlobInfo, Record, SealedHeader, StoragePoolInfo, VersionedDecoder,
 };
+use snapshot_tools::overview::MOST_POOLS;
 
 #[cfg(feature = "database")]
 use crate::support::databases::make_large_database;
 use crate::support::{
-    Outcome, TempDir, blob_snapshot, checkpoint, fixture, fixture_bytes, limited, run, temp_dir,
+    Outcome, TempDir, blob_snapshot, checkpoint, command, fixture, fixture_bytes, limited, run,
+    temp_dir,
 };
 use crate::verify::write_chunk;
 
@@ -726,5 +728,61 @@ fn html_report_uses_singular_nouns_for_a_count_of_one() {
     }
     for noun in ["rows", "pools", "objects", "pooled blobs"] {
         assert!(!page.contains(&format!(" 1 {noun}")), "{noun}");
+    }
+}
+
+#[test]
+fn report_and_digest_say_whether_the_rows_of_a_file_without_an_epoch_differ() {
+    let dir = with_fixture();
+    let dir = dir.path();
+    fs::write(dir.join("next.bin"), later(12, |_, row| Some(*row))).expect("written");
+    let equal = "rows are equal to those of sealed.bin";
+    let differ = "rows differ from those of sealed.bin";
+
+    for (dropped_row, expected, unexpected) in
+        [(None, equal, "rows differ"), (Some(3), differ, equal)]
+    {
+        fs::write(dir.join("undated.bin"), variant(0, dropped_row)).expect("written");
+        let reported = report(dir, &["undated.bin", "sealed.bin", "next.bin", "-f"]).exits(0);
+        let digested = command(dir, "digest undated.bin sealed.bin next.bin").exits(1);
+        for text in [reported.text(), page(dir), digested.stderr] {
+            assert!(text.contains(expected), "{text}");
+            assert!(!text.contains(unexpected), "{text}");
+        }
+    }
+}
+
+#[test]
+fn report_calls_a_pool_missing_only_if_it_has_tracked_all_pools() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    let pooled_blob = rows().into_iter().find_map(|(_, row)| match row {
+        Record::PerObjectPooledBlobInfo(PerObjectPooledBlobInfo::V1(blob)) => Some(blob),
+        _ => None,
+    });
+    let mut blob = pooled_blob.expect("a pooled blob");
+
+    // Each blob is in its own pool, and the snapshot has none of these pools.
+    for (pools, code, end_epoch) in [(1, 1, ">missing<"), (MOST_POOLS as u64 + 1, 0, ">unknown<")] {
+        let header = SealedHeader::offline(Epoch(11));
+        let mut encoder =
+            Encoder::sealed_versioned(Vec::new(), &header, FormatVersion::V1).expect("a header");
+        for number in 0..pools {
+            let mut key = [0; 32];
+            key[..8].copy_from_slice(&number.to_be_bytes());
+            blob.storage_pool_id = ObjectId::new(key);
+            let record = Record::PerObjectPooledBlobInfo(PerObjectPooledBlobInfo::V1(blob));
+            encoder.record(&ObjectId::new(key), &record).expect("a row");
+        }
+        let bytes = encoder.finish_versioned().expect("whole").base.sink;
+        fs::write(dir.join("pools.bin"), bytes).expect("written");
+
+        report(dir, &["pools.bin", "-f", "--n-shards", "100"]).exits(code);
+        let page = page(dir);
+        assert!(
+            page.contains(&format!(r#"<td class="n"{end_epoch}"#)),
+            "{pools}"
+        );
+        assert_eq!(page.contains("too many pools to track"), pools > 1);
     }
 }

@@ -13,7 +13,7 @@ use snapshot_tools::header::HeaderField;
 
 use super::report::InputReport;
 use crate::error::CliError;
-use crate::input::{ADVICE_IF_EMPTY, Poll, Polls};
+use crate::input::{ADVICE_IF_EMPTY, PLACEHOLDER_EPOCH, Poll, Polls};
 use crate::output::{Escaped, Output, joined};
 
 /// Compares the lists of invalid blobs among `inputs`, within each epoch.
@@ -70,7 +70,7 @@ impl<'a> Snapshots<'a> {
     /// Different epochs, events and versions are errors too; different chunks only get a warning.
     pub(super) fn compare_rows(&self, out: &mut Output) -> Vec<CliError> {
         let mut differences = Vec::new();
-        differences.extend(compare_epochs(&self.inputs));
+        differences.extend(self.compare_epochs());
         // A separation describes inputs of one epoch that are at different events.
         for separation in &self.polls.separations {
             differences.push(CliError::unexpected(separation.reason.clone()));
@@ -82,6 +82,29 @@ impl<'a> Snapshots<'a> {
             out.warn_all(self.describe_different_headers(poll));
         }
         differences
+    }
+
+    /// Checks that all inputs that state an epoch have the same one.
+    fn compare_epochs(&self) -> Option<CliError> {
+        let mut with_epoch = self.inputs.clone();
+        with_epoch.retain(|input| input.epoch.is_some());
+        let mut error = disagreement(
+            &with_epoch,
+            |input| format!("epoch {}", input.epoch.unwrap_or_default()),
+            "the epochs differ, and rows are compared only within an epoch",
+        )?;
+
+        let has_same_rows = |a: usize, b: usize| self.inputs[a].has_same_rows_as(self.inputs[b]);
+        for (index, input) in self.inputs.iter().enumerate() {
+            if input.epoch == Some(PLACEHOLDER_EPOCH) {
+                error.advice = error.advice.and(format!(
+                    "{} has the placeholder epoch 0, so its real epoch is unknown, and {}",
+                    Escaped(&input.path),
+                    self.polls.describe_undated_rows(index, has_same_rows)
+                ));
+            }
+        }
+        Some(error)
     }
 
     /// Names the inputs whose digests are equal only because they are empty.
@@ -222,17 +245,6 @@ fn describe_different_field(same_rows: &[&InputReport], epoch: Option<Epoch>) ->
         ));
     }
     None
-}
-
-/// Checks that all snapshots whose epoch is known have the same epoch.
-fn compare_epochs(snapshots: &[&InputReport]) -> Option<CliError> {
-    let mut with_epoch = snapshots.to_vec();
-    with_epoch.retain(|input| input.epoch.is_some());
-    disagreement(
-        &with_epoch,
-        |input| format!("epoch {}", input.epoch.unwrap_or_default()),
-        "the epochs differ, and rows are compared only within an epoch",
-    )
 }
 
 /// Checks that snapshots of one epoch have the same format version. If not, the error says whether

@@ -129,15 +129,18 @@ fn certified(overview: &Overview) -> Markup {
 
 /// A chart of how many blobs expire in each coming epoch.
 fn end_epochs(overview: &Overview) -> Markup {
-    let without_pool = overview.pools.blobs_without_pool.unwrap_or(0);
     html! {
         h3 { "When storage ends, by epoch" }
         (legend(&["blobs with their own storage", "blobs in storage pools"]))
         (column_chart("When storage ends, in rows by epoch", &end_columns(overview), Unit::Rows))
-        @if without_pool > 0 {
-            p.quiet {
-                "Not included: " (quantity(without_pool, "pooled blob")) " whose pool is missing."
-            }
+        @match overview.pools.blobs_without_pool {
+            Some(0) => {},
+            Some(blobs) => p.quiet {
+                "Not included: " (quantity(blobs, "pooled blob")) " whose pool is missing."
+            },
+            None => p.quiet {
+                "There are too many pools to track, so the counts of pooled blobs may be too low."
+            },
         }
     }
 }
@@ -190,6 +193,7 @@ fn end_column(label: &str, when: &str, parts: [u64; 2]) -> Column {
 
 fn pools(overview: &Overview) -> Markup {
     let pools = &overview.pools;
+    let are_all_pools_known = pools.blobs_without_pool.is_some();
     let most_blobs = pools.largest.first().map_or(0, |largest| largest.blobs);
     html! {
         h3 { "Largest pools" }
@@ -207,7 +211,8 @@ fn pools(overview: &Overview) -> Markup {
                         td.n { (grouped(pool.certified)) }
                         td.n {
                             @if let Some(end) = pool.end_epoch { (end.to_string()) }
-                            @else { "missing" }
+                            @else if are_all_pools_known { "missing" }
+                            @else { "unknown" }
                         }
                     }
                 }

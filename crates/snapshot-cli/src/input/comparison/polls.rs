@@ -15,6 +15,9 @@ use super::participant::Participant;
 use crate::input::database::moment::{Moment, describe_places};
 use crate::output::{Escaped, joined};
 
+/// The epoch in the header of a file that was created without an epoch.
+pub(crate) const PLACEHOLDER_EPOCH: Epoch = Epoch(0);
+
 /// All inputs of a command, divided into polls. An input is identified by its index in
 /// `participants`.
 #[derive(Debug)]
@@ -122,25 +125,60 @@ impl Polls {
 
     /// If the inputs have several epochs, names the inputs that could not be assigned to any of
     /// these epochs. Returns `None` if there is no such input.
-    pub(crate) fn describe_inputs_without_epoch(&self) -> Option<String> {
+    pub(crate) fn describe_inputs_without_epoch(
+        &self,
+        has_same_rows: impl Fn(usize, usize) -> bool,
+    ) -> Option<String> {
         if !self.has_several_epochs() {
             return None;
         }
 
         let mut descriptions = Vec::new();
         for poll in self.all.iter().filter(|poll| poll.epoch.is_none()) {
-            for input in poll.members.iter().map(|input| &self.participants[*input]) {
-                descriptions.push(format!("{} is {}", Escaped(&input.name), input.moment));
+            for &input in &poll.members {
+                let Participant { name, moment, .. } = &self.participants[input];
+                let rows = self.describe_undated_rows(input, &has_same_rows);
+                descriptions.push(format!("{} is {moment} ({rows})", Escaped(name)));
             }
         }
         if descriptions.is_empty() {
             return None;
         }
         Some(format!(
-            "an input without an epoch is compared only with snapshots of the same event, and none \
-             was given: {}; compare the snapshots or checkpoints of one epoch instead",
+            "an input without an epoch votes only with snapshots of the same event, and none was \
+             given: {}; compare the snapshots or checkpoints of one epoch instead",
             joined(descriptions, ", ")
         ))
+    }
+
+    /// Says whether the rows of `undated`, whose epoch is unknown, are equal to the rows of the
+    /// inputs with a known epoch. There must be such an input.
+    pub(crate) fn describe_undated_rows(
+        &self,
+        undated: usize,
+        has_same_rows: impl Fn(usize, usize) -> bool,
+    ) -> String {
+        let epoch_of = |input: &usize| self.participants[*input].epoch;
+        let (equal, mut different): (Vec<usize>, Vec<usize>) = (0..self.participants.len())
+            .filter(|input| epoch_of(input).is_some_and(|epoch| epoch != PLACEHOLDER_EPOCH))
+            .partition(|input| has_same_rows(undated, *input));
+        if equal.is_empty() {
+            return format!("its rows differ from those of {}", self.names(&different));
+        }
+
+        let mut text = format!(
+            "its rows are equal to those of {} in all common tables",
+            self.names(&equal)
+        );
+        // The rows of other epochs are expected to differ.
+        different.retain(|input| equal.iter().any(|other| epoch_of(other) == epoch_of(input)));
+        if !different.is_empty() {
+            text += &format!(
+                ", but its rows differ from those of {}",
+                self.names(&different)
+            );
+        }
+        text
     }
 
     /// A heading that distinguishes `poll` from the other polls, such as "epoch 6".
