@@ -81,7 +81,7 @@ pub(crate) fn run(args: &BlobIdArgs, out: &mut Output) -> Result<()> {
                 "--metadata requires exactly one input file",
             ));
         }
-        output.prepare(Content::Metadata, &args.files, out)?;
+        output.prepare(Content::Metadata, args.force, &args.files, out)?;
     }
 
     let mut files = Vec::new();

@@ -113,7 +113,12 @@ pub(crate) fn run(args: &CreateArgs, out: &mut Output) -> Result<()> {
         }
         chunks.prepare(&source, out)?;
     } else {
-        output.prepare(Content::Snapshot, slice::from_ref(&source), out)?;
+        output.prepare(
+            Content::Snapshot,
+            args.write.force,
+            slice::from_ref(&source),
+            out,
+        )?;
     }
 
     let start = Instant::now();

@@ -22,7 +22,7 @@ use snapshot_tools::row::AnyRow;
 use crate::args::OpenArgs;
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, FailureKind, Result, with_exit_codes};
-use crate::input::select::{FilterArgs, require_tables};
+use crate::input::select::FilterArgs;
 use crate::input::{Input, InputPath, Summary, warn_of_chunk};
 #[cfg(feature = "parquet")]
 use crate::output::ParquetWriter;
@@ -87,7 +87,8 @@ pub(crate) fn run(args: &DumpArgs, out: &mut Output) -> Result<()> {
         Format::Parquet => Content::Parquet,
         Format::Jsonl | Format::Csv => Content::Text,
     };
-    args.output.prepare(content, slice::from_ref(source), out)?;
+    args.output
+        .prepare(content, args.force, slice::from_ref(source), out)?;
     let extra_tables = [];
     let mut input = args.filter.open(source, &extra_tables, &args.open, out)?;
 
@@ -223,7 +224,6 @@ fn export_rows(
     if let Some(first) = first_pass {
         input.require_same(&first, &summary)?;
     }
-    require_tables(&args.filter.tables, summary.version, &args.source)?;
     exporter
         .finish()
         .map_err(|error| write_error(&args.output.path, error))?;

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 use snapshot_file::compression::is_named_compressed;
 use snapshot_file::naming::invalid_blobs_path;
-use snapshot_file::publish::{AtomicFile, Destination};
+use snapshot_file::publish::Destination;
 use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 use snapshot_transport::{Found, fetch};
 
@@ -22,7 +22,9 @@ use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{Installation, ListReport, Proof, read_list, writing_command_for_other_node};
 use crate::interrupt;
-use crate::output::{Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, warn_of};
+use crate::output::{
+    Content, Escaped, ForceArg, Output, OutputPath, SnapshotReport, check_output, warn_of,
+};
 use crate::peers::Dispute;
 use crate::recovery::peer_lists::ExistingMarks;
 use crate::recovery::{ListSearch, Mirrors, require_resumable};
@@ -153,7 +155,7 @@ fn describe_proof(mirrors: &Mirrors, found: &Found) -> String {
 }
 
 pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
-    prepare_output(args, out)?;
+    prepare_output(args)?;
     let db_override = None;
     let node = args.fetching.installation(db_override, out)?;
     let mirrors =
@@ -167,7 +169,7 @@ pub(crate) fn run(args: &FetchArgs, out: &mut Output) -> Result<()> {
 }
 
 /// Rejects an unusable output before the network is contacted.
-fn prepare_output(args: &FetchArgs, out: &mut Output) -> Result<()> {
+fn prepare_output(args: &FetchArgs) -> Result<()> {
     let output = &args.output.path;
     let is_special = matches!(
         args.output.kind,
@@ -183,11 +185,11 @@ fn prepare_output(args: &FetchArgs, out: &mut Output) -> Result<()> {
         )));
     }
 
-    args.output.prepare(Content::Snapshot, &[], out)?;
+    check_output(output, Content::Snapshot, &[])?;
     require_resumable(output)?;
-    if args.dry_run && !output.exists() {
-        // This tests that the directory is writable. The file is anonymous, and is dropped at once.
-        AtomicFile::create(output, args.force.replace)?;
+    // An existing file may be the wanted snapshot, which is not an error.
+    if !output.exists() {
+        args.output.require_creatable(args.force.replace)?;
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use snapshot_tools::table::AnyTable;
 
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{Result, with_exit_codes};
-use crate::input::select::{require_tables, table, version_for};
+use crate::input::select::{require_tables_in, table, version_for};
 use crate::input::{
     Input, InputArgs, InputPath, Moment, Purpose, Request, Summary, note_unproven,
     parse_pasted_blob_id, require_whole,
@@ -89,6 +89,7 @@ pub(crate) fn run(args: &FingerprintArgs, out: &mut Output) -> Result<()> {
     // A database must be read in a format version that has the selected table.
     request.selected = version_for(args.table.as_slice());
     let mut input = Input::open(source, &request, &read.open, out)?;
+    require_tables_in(args.table.as_slice(), &input)?;
     note_unproven(source, input.framing, out);
     // A database can be at any event. The fingerprint does not record which, so `compare` cannot
     // warn about it later.
@@ -100,7 +101,6 @@ pub(crate) fn run(args: &FingerprintArgs, out: &mut Output) -> Result<()> {
     }
 
     let (mut fingerprint, summary) = fingerprint_of(&mut input, focus, out)?;
-    require_tables(args.table.as_slice(), summary.version, source)?;
     if !args.chunk {
         require_whole(&summary.header, &source.name())?;
     }

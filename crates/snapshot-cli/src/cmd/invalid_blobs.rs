@@ -80,13 +80,19 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     if let Some(snapshot) = &args.snapshot {
         inputs.push(InputPath::of(snapshot.clone()));
     }
-    args.output.prepare(Content::InvalidBlobs, &inputs, out)?;
+    args.output
+        .prepare(Content::InvalidBlobs, args.force, &inputs, out)?;
 
     let labels = read_labels(path, out)?;
+    // Read the snapshot first to fail early: opening the database reads its WAL, which is slow.
+    let boundary = match &args.snapshot {
+        Some(snapshot) => Some(Boundary::from(SnapshotReader::open(snapshot)?.header())),
+        None => None,
+    };
     let (database, list) = if args.all {
-        args.complete_list(&labels, out)?
+        args.complete_list(&labels, boundary, out)?
     } else {
-        args.partial_list(&labels, out)?
+        args.partial_list(&labels, boundary, out)?
     };
 
     // Each blob in a partial list is in both the database and the snapshot. So a single entry shows
@@ -97,9 +103,9 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
         && seems_from_other_network(&database, snapshot, out)?
     {
         out.warn(format_args!(
-            "the database {} has none of the blobs in {}, so they are probably from different \
-             networks, and the list is useless: use the database of a node on the snapshot's \
-             network",
+            "the database {} has none of the blobs in a sample of {}; unless those blobs have \
+             expired since, the two are probably from different networks, and the list is \
+             useless: use the database of a node on the snapshot's network",
             Escaped(path.display()),
             Escaped(snapshot.display())
         ));
@@ -234,12 +240,12 @@ fn require_epoch(
 
 impl InvalidBlobsArgs {
     /// Lists every invalid blob, if the node has reached the epoch.
-    fn complete_list(&self, labels: &Labels, out: &mut Output) -> Result<(Database, InvalidBlobs)> {
-        // Read the snapshot first to fail early: opening the database reads its WAL, which is slow.
-        let boundary = match &self.snapshot {
-            Some(snapshot) => Some(Boundary::from(SnapshotReader::open(snapshot)?.header())),
-            None => None,
-        };
+    fn complete_list(
+        &self,
+        labels: &Labels,
+        boundary: Option<Boundary>,
+        out: &mut Output,
+    ) -> Result<(Database, InvalidBlobs)> {
         let path = self.db.path();
         let families = [ColumnFamily::AggregateBlobInfo];
         let (database, position) =
@@ -263,7 +269,12 @@ impl InvalidBlobsArgs {
     }
 
     /// Lists the invalid blobs that have a certified object.
-    fn partial_list(&self, labels: &Labels, out: &mut Output) -> Result<(Database, InvalidBlobs)> {
+    fn partial_list(
+        &self,
+        labels: &Labels,
+        boundary: Option<Boundary>,
+        out: &mut Output,
+    ) -> Result<(Database, InvalidBlobs)> {
         let path = self.db.path();
         let mut families = vec![ColumnFamily::AggregateBlobInfo];
         if self.snapshot.is_none() {
@@ -273,10 +284,12 @@ impl InvalidBlobsArgs {
         let (database, position) = open_families(path, labels, &families, access, &self.open, out)?;
         let position = position?;
 
+        if let Some(boundary) = boundary {
+            require_events_before(path, &position, boundary)?;
+        }
+
         let meter = out.meter();
         let list = if let Some(snapshot) = &self.snapshot {
-            let boundary = Boundary::from(SnapshotReader::open(snapshot)?.header());
-            require_events_before(path, &position, boundary)?;
             meter.stages(|progress| invalid_blobs_of_snapshot(&database, snapshot, progress))?
         } else {
             let epoch = self.epoch(&position, labels, out)?;

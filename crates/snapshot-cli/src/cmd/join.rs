@@ -7,7 +7,7 @@ use snapshot_file::{Hashing, decode_file_versioned};
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::InputPath;
-use crate::output::{Content, Output, OutputArgs};
+use crate::output::{Output, OutputArgs};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Pass all chunks of one snapshot, in any order. They are verified, and nothing is written if a \
@@ -34,9 +34,7 @@ pub(crate) fn run(args: &JoinArgs, out: &mut Output) -> Result<()> {
     if let Some(stream) = args.chunks.iter().find(|chunk| chunk.is_stream()) {
         return Err(CliError::not_a_file(stream.name()));
     }
-    args.output
-        .output
-        .prepare(Content::Snapshot, &args.chunks, out)?;
+    args.output.prepare(&args.chunks, out)?;
 
     let paths: Vec<_> = args
         .chunks

@@ -138,6 +138,12 @@ impl ChunkOutput<'_> {
             )));
         }
 
+        // Until the chunks are counted, their names are unknown, so only the directory is tested.
+        // For a symlink even that is unknown: a single file goes to its target, but chunks do not.
+        if !self.output.is_symlink() {
+            OutputPath::of(self.output.to_path_buf()).require_creatable(Replace::Allow)?;
+        }
+
         if FileSet::recover(self.output)? {
             out.note(format_args!(
                 "restored the chunks of {} that an interrupted run had moved aside",
@@ -158,6 +164,17 @@ impl ChunkOutput<'_> {
     /// The first pass: verifies the input, and counts the chunks.
     fn plan(&self, input: &mut Input, out: &Output) -> Result<SplitPlan> {
         let version = input.version;
+        let name = input.source.name();
+        let limit_error = |error: ChunkError| CliError::usage(error).context("--max-chunk-size");
+        // Fail before the rows are read if the header already rules out the split.
+        match input.header().map(|header| header.base) {
+            Some(Header::Counted(_)) => return Err(not_sealed(&name)),
+            Some(Header::Sealed(header)) if header.chunk.is_whole() => {
+                ChunkPlan::new_versioned(&header, version, self.limit.0).map_err(limit_error)?;
+            }
+            _ => {}
+        }
+
         // The planner decides where each chunk ends. It is created from the header, and stays
         // `None` unless the input has the sealed framing.
         let mut planner: Option<ChunkPlan> = None;
@@ -173,11 +190,8 @@ impl ChunkOutput<'_> {
         });
         let summary = input.read_keeping_copy(out, |item| planning.item(item))?;
 
-        let name = input.source.name();
         require_whole(&summary.header, &name)?;
-        planning
-            .finish()
-            .map_err(|error| CliError::usage(error).context("--max-chunk-size"))?;
+        planning.finish().map_err(limit_error)?;
         let (Header::Sealed(header), Some(planner)) = (summary.header, planner) else {
             return Err(not_sealed(&name));
         };

@@ -19,7 +19,7 @@ use rustix::fs::{OFlags, fcntl_getfl};
 use serde::Serialize;
 use snapshot_file::compression::OutputFile;
 use snapshot_file::filesystem::is_same_file;
-use snapshot_file::publish::{Destination, PublishWarning, Replace};
+use snapshot_file::publish::{AtomicFile, Destination, PublishWarning, Replace};
 use snapshot_file::{Progress, Unit, read_back};
 
 use super::checks::{Content, check_output};
@@ -65,12 +65,17 @@ pub(crate) struct OutputArgs {
     /// Output file, compressed if the name ends in .zst; use - for standard output
     #[arg(long, short, value_name = "FILE")]
     #[arg(short_help = "Output file, compressed if the name ends in .zst")]
-    pub(crate) output: OutputPath,
+    output: OutputPath,
     #[command(flatten)]
     write: WriteArgs,
 }
 
 impl OutputArgs {
+    pub(crate) fn prepare(&self, inputs: &[InputPath], out: &mut Output) -> Result<()> {
+        self.output
+            .prepare(Content::Snapshot, self.write.force, inputs, out)
+    }
+
     /// Writes the snapshot that `encode` produces, reads it back, and prints its summary.
     pub(crate) fn write_and_print(
         &self,
@@ -104,7 +109,8 @@ pub(crate) struct DocumentArgs {
 
 impl DocumentArgs {
     pub(crate) fn prepare(&self, inputs: &[InputPath], out: &mut Output) -> Result<()> {
-        self.output.prepare(Content::Document, inputs, out)
+        self.output
+            .prepare(Content::Document, self.force, inputs, out)
     }
 
     /// Writes `document` to the output. Then prints the command's result, which is `text`, or
@@ -165,11 +171,12 @@ impl OutputPath {
         }
     }
 
-    /// Checks that the output is suitable for `content`, and would not overwrite one of `inputs`.
-    /// If the output is standard output, results are printed to standard error from now on.
+    /// Checks that the output is suitable for `content`, would not overwrite one of `inputs`, and
+    /// can be created. If it is standard output, results are printed to standard error from now on.
     pub(crate) fn prepare(
         &self,
         content: Content,
+        force: ForceArg,
         inputs: &[InputPath],
         out: &mut Output,
     ) -> Result<()> {
@@ -177,6 +184,16 @@ impl OutputPath {
         if self.file().is_none() {
             require_no_terminal(content)?;
             out.results_to_stderr = true;
+        }
+        self.require_creatable(force.replace)
+    }
+
+    /// Fails if the file exists and must not be replaced, or if its directory accepts no new file.
+    pub(crate) fn require_creatable(&self, replace: Replace) -> Result<()> {
+        // A pipe is not opened, because closing it again would end its reader's input.
+        if matches!(self.kind, Some(Destination::File | Destination::New)) {
+            // Dropping the unfinished file removes it.
+            AtomicFile::create(&self.path, replace)?;
         }
         Ok(())
     }

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::convert::prepared;
 use crate::dump::lines;
-use crate::support::{checkpoint, run_in};
+use crate::support::{checkpoint, command, run_in};
 
 #[test]
 fn get_command_finds_rows_by_object_id_or_blob_id_or_pool_id() {
@@ -59,4 +59,38 @@ fn get_command_finds_rows_by_object_id_or_blob_id_or_pool_id() {
         .refused(1, &["sealed.bin", &none]);
     run_in(dir.path(), &["get", "sealed.bin"]).refused(2, &["--object-id"]);
     run_in(dir.path(), &["get", "sealed.bin", "--object-id", "0x12"]).refused(2, &["object ID"]);
+}
+
+#[test]
+fn get_command_does_not_deny_a_row_that_a_filter_hides() {
+    let dir = prepared();
+    let dir = dir.path();
+    checkpoint(dir);
+    let first_key = |table: &str| {
+        let rows = lines(&command(dir, &format!("dump sealed.bin --table {table}")).exits(0));
+        rows[0]["key"].as_str().expect("a key").to_owned()
+    };
+    let pool = first_key("storage_pool_info");
+    let object = first_key("per_object_blob_info");
+
+    for input in ["sealed.bin", "checkpoint_epoch_11"] {
+        let get = format!("get {input} --object-id {pool}");
+        for (option, value) in [
+            ("--table", "per_object_blob_info"),
+            ("--certified", "no"),
+            ("--expiring-before", "1"),
+            ("--expiring-after", "9999"),
+        ] {
+            command(dir, &format!("{get} {option} {value}"))
+                .refused(1, &["the filters select no row", option]);
+        }
+
+        let line = format!("{get} --object-id {object} --table storage_pool_info");
+        let notes = command(dir, &line).exits(0).stderr;
+        assert!(notes.contains("omit --table"), "{notes}");
+    }
+
+    let get = format!("get checkpoint_epoch_11 --blob-id {}", "A".repeat(43));
+    command(dir, &get).refused(1, &["has no row with"]);
+    command(dir, &format!("{get} --format-version 1")).refused(1, &["omit --format-version"]);
 }

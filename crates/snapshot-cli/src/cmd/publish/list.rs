@@ -22,9 +22,10 @@ pub(super) struct CertifiedList {
     pub(super) certificate: Option<InvalidBlobsCertificate>,
 }
 
-/// Reads the list that the options name, or else the list next to the `snapshot`.
+/// Checks the `named_list` of `--invalid-blobs`, or else reads the list next to the `snapshot`.
 pub(super) fn read(
     args: &PublishArgs,
+    named_list: Option<InvalidBlobs>,
     snapshot: &Summary,
     out: &mut Output,
 ) -> Result<Option<CertifiedList>> {
@@ -50,7 +51,10 @@ pub(super) fn read(
         return Ok(None);
     };
 
-    let list = read_list(&path)?;
+    let list = match named_list {
+        Some(list) => list,
+        None => read_list(&path)?,
+    };
     let name = path.display().to_string();
     out.require_expected(mismatch(&name, "epoch", Some(epoch), list.epoch()))?;
     let certificate = args.certificates.read_for_list(&name, Some(&list), out)?;

@@ -26,7 +26,7 @@ pub(crate) use self::args::{HELP, PublishArgs};
 use self::publication::Publication;
 use self::report::{Activity, LocationReport, report};
 use crate::error::{CliError, Result};
-use crate::input::ListReport;
+use crate::input::{ListReport, read_list};
 use crate::interrupt;
 use crate::output::{Output, SnapshotReport};
 
@@ -55,6 +55,8 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
         None => args.n_shards.expect("it has a default without --config"),
     };
 
+    // The list is read first, so that a wrong path fails before the slow encoding of the snapshot.
+    let named_list = args.invalid_blobs.as_deref().map(read_list).transpose()?;
     let mut publication = Publication::read(args, file, shards, out)?;
     let summary = publication.summary;
     if let Some(requirement) = requirement {
@@ -72,7 +74,7 @@ pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
     }
 
     publication.certificate = certificate;
-    publication.list = list::read(args, &summary, out)?;
+    publication.list = list::read(args, named_list, &summary, out)?;
     publication.warn_of_foreign_list(out)?;
 
     publication.print_heading(out)?;

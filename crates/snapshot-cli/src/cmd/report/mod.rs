@@ -19,7 +19,6 @@ use std::time::SystemTime;
 use chrono::{DateTime, SecondsFormat, Utc};
 use clap::Args;
 use serde::Serialize;
-use snapshot_file::publish::{Destination, PublishError, Replace};
 use snapshot_tools::overview::Collector;
 use snapshot_tools::overview::checks::{Level, checks_versioned};
 use snapshot_tools::side::Sides;
@@ -144,14 +143,8 @@ pub(crate) fn run(args: &ReportArgs, out: &mut Output) -> Result<()> {
         read: read_args,
     } = &args.inputs;
     read_args.check(sources, out)?;
-    args.output.prepare(Content::Page, sources, out)?;
-    let output_exists = args.output.kind == Some(Destination::File);
-    if output_exists && args.force.replace == Replace::Refuse {
-        // Checked before reading the inputs, which may take long, and again when the page is
-        // written.
-        let path = args.output.path.clone();
-        return Err(PublishError::Exists { path }.into());
-    }
+    args.output
+        .prepare(Content::Page, args.force, sources, out)?;
 
     let sources = &distinct_nodes(sources, out);
     let version_of = |result: &Result<(Input, InputFindings)>| {
