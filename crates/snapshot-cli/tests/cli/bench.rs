@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use crate::newer::boundary_record;
 use crate::support::{
     Outcome, blob_snapshot, can_trace_or_skip, checkpoint, cleaned, content_digest, fixture_bytes,
     limited, names, run, sealed_digest, temp_dir,
@@ -269,4 +270,36 @@ fn bench_compresses_at_each_given_level() {
     assert_ne!(size_at(1), size_at(9));
     assert_eq!(json["zstd"][0]["compressed"], size_at(1), "{json}");
     assert_eq!(json["zstd"][1]["compressed"], size_at(9), "{json}");
+}
+
+#[test]
+fn bench_says_whether_the_file_digest_includes_an_event_cursor() {
+    let dir = temp_dir();
+    let db = checkpoint(dir.path());
+    let digest_with_note = |options: &[&str], note: &str| {
+        let args = [&["--skip-bulk-load", "--zstd-levels=none"], options].concat();
+        let outcome = bench_in(dir.path(), &args).exits(0);
+        assert!(outcome.stderr.contains(note), "{}", outcome.stderr);
+        let text = outcome.text();
+        let line = text.lines().find(|line| line.starts_with("file digest"));
+        line.expect("a file digest").to_owned()
+    };
+
+    let plain = digest_with_note(&[], "includes no event cursor");
+    let cursor = crate::support::cursor();
+    let given = digest_with_note(
+        &cursor.each_ref().map(String::as_str),
+        "cursor from the options",
+    );
+    assert_ne!(plain, given);
+
+    fs::write(db.join("BOUNDARY"), boundary_record()).expect("written");
+    assert_eq!(
+        digest_with_note(&[], "cursor that the node recorded"),
+        given
+    );
+    assert_eq!(
+        digest_with_note(&["--next-event-index=0"], "includes no event cursor"),
+        plain
+    );
 }

@@ -427,7 +427,7 @@ fn snapshot(epoch: u32) -> Vec<u8> {
 }
 
 /// The file `BOUNDARY` that the hook writes for the fixtures' checkpoint.
-fn boundary_record() -> Vec<u8> {
+pub(crate) fn boundary_record() -> Vec<u8> {
     let file = crate::support::fixture("counted.bin");
     let reader = snapshot_file::SnapshotReader::open(&file).expect("a snapshot");
     let cursor = reader.header().event_cursor();

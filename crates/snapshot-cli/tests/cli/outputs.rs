@@ -1,6 +1,8 @@
 //! What all commands do with unusual or unwritable outputs.
 
 #[cfg(feature = "database")]
+mod early_checks;
+#[cfg(feature = "database")]
 mod printing;
 #[cfg(feature = "database")]
 mod protected_files;

@@ -16,7 +16,8 @@ use std::{env, slice};
 use clap::Args;
 use serde::Serialize;
 use snapshot_file::publish::Destination;
-use snapshot_file::{Hashing, Unit, filesystem};
+use snapshot_file::{BoundaryRecord, Hashing, Unit, filesystem};
+use snapshot_format::EventCursor;
 
 use self::disk::DatabaseDisk;
 use self::scratch::Scratch;
@@ -24,7 +25,9 @@ use self::steps::{FileSteps, LoadStep, Step, ZstdStep};
 use crate::args::short_help::ShortHelp as _;
 use crate::args::{DatabaseArg, OpenArgs};
 use crate::error::{CliError, FailureKind, Result, with_exit_codes};
-use crate::input::{Database, HeaderArgs, InputPath, Purpose, Request, read_labels, resolve};
+use crate::input::{
+    Basis, Database, HeaderArgs, InputPath, Purpose, Request, Resolved, read_labels, resolve,
+};
 use crate::output::{
     Content, Escaped, ForceArg, Output, OutputPath, Prose, SnapshotReport, WriteArgs, bytes,
     check_output, enclosing_database, require_outside,
@@ -160,6 +163,7 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
     let resolved = resolve(read_labels(db, out)?, &Request::new(args.header, purpose))?;
     let header = resolved.header;
     let database = Database::open(db, resolved, &args.open, out)?;
+    note_event_cursor(db, &database.resolved, out);
 
     let estimated_size = snapshot_store::estimated_size(
         &database.opened,
@@ -236,6 +240,24 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
     out.result(&report)
 }
 
+/// Says whether the file digest includes an event cursor. The same rows have different file digests
+/// with and without one.
+fn note_event_cursor(db: &Path, resolved: &Resolved, out: &Output) {
+    if resolved.header.event_cursor() == EventCursor::default() {
+        out.note(
+            "the file digest includes no event cursor, so a file with a cursor has another one; \
+             the content digest is the same for both",
+        );
+    } else if resolved.cursor_basis == Basis::Recorded {
+        out.note(format_args!(
+            "the file digest includes the event cursor that the node recorded in {}",
+            Escaped(db.join(BoundaryRecord::FILE).display())
+        ));
+    } else {
+        out.note("the file digest includes the event cursor from the options");
+    }
+}
+
 impl BenchArgs {
     /// Rejects unusable options before the database is opened.
     fn check(&self) -> Result<()> {
@@ -257,13 +279,13 @@ impl BenchArgs {
                 return Err(CliError::new(FailureKind::Snapshot, message)
                     .advise("name a file, or omit --output"));
             }
+            output.require_creatable(self.force.replace)?;
         }
         Ok(())
     }
 
     /// Checks that the output has room, and creates the directory for temporary files.
     fn create_scratch(&self, disk: DatabaseDisk, snapshot_size: u64) -> Result<Scratch> {
-        // A missing output directory is reported later, when the output is written.
         if let Some(output) = &self.output
             && let Ok(dir) = filesystem::real_directory(&output.path)
         {
