@@ -187,8 +187,8 @@ fn prepare_output(args: &FetchArgs) -> Result<()> {
 
     check_output(output, Content::Snapshot, &[])?;
     require_resumable(output)?;
-    // An existing file may be the wanted snapshot, which is not an error.
-    if !output.exists() {
+    // A real download starts by creating its file. An existing file may be the wanted snapshot.
+    if args.dry_run && !output.exists() {
         args.output.require_creatable(args.force.replace)?;
     }
     Ok(())

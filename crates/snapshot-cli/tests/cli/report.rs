@@ -786,3 +786,21 @@ fn report_calls_a_pool_missing_only_if_it_has_tracked_all_pools() {
         assert_eq!(page.contains("too many pools to track"), pools > 1);
     }
 }
+
+#[test]
+#[cfg(feature = "database")]
+fn report_says_whether_the_rows_of_a_database_between_several_epochs_differ() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    fs::rename(checkpoint(dir), dir.join("db")).expect("renamed");
+    for epoch in [12, 13] {
+        let bytes = later(epoch, |_, row| Some(*row));
+        fs::write(dir.join(format!("{epoch}.bin")), bytes).expect("written");
+    }
+
+    let warnings = report(dir, &["db", "12.bin", "13.bin"]).exits(0).stderr;
+    assert!(
+        warnings.contains("rows differ from those of 12.bin"),
+        "{warnings}"
+    );
+}

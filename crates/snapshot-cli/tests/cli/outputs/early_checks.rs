@@ -42,7 +42,10 @@ fn commands_check_the_output_before_they_read_the_input() {
     for line in [
         "create db --max-chunk-size 10KiB",
         "split sealed.bin --max-chunk-size 10KiB",
-        &format!("fetch --from db --expect-blob-id {}", "A".repeat(43)),
+        &format!(
+            "fetch --dry-run --from db --expect-blob-id {}",
+            "A".repeat(43)
+        ),
     ] {
         command(dir, &format!("{line} -o nowhere/new")).refused(3, &["nowhere/new"]);
     }
