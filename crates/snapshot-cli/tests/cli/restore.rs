@@ -430,7 +430,10 @@ fn restore_verifies_the_expected_content_digest() {
         let text = run(&mut command(&content)).exits(0).text();
         assert!(text.contains("the expected content digest"), "{text}");
         let other = "0".repeat(64);
-        run(&mut command(&other)).refused(1, &["content digest is", &content, &other]);
+        run(&mut command(&other)).refused(
+            1,
+            &["content digest is", &content, &other, "format version"],
+        );
         run(&mut command("12")).refused(2, &["64 hex digits"]);
     }
 }

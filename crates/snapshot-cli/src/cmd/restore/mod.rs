@@ -120,11 +120,15 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
     Ok(())
 }
 
+/// A hint for a content digest that differs although the rows may be correct.
+const MAY_BE_OTHER_VERSION: &str = "the expected digest must be from the snapshot's format \
+    version, because the same tables have a different digest in each version";
+
 /// Explains the mistake of passing the output of `sha256sum` to `--expect-content`. The restore
 /// then reports a wrong content digest, although the file is the intended one.
 ///
 /// In that case, this replaces the finding (the reason for the refusal) in `error`, and also in
-/// `dry_run_findings`, which has the same findings as text.
+/// `dry_run_findings`, which has the same findings as text. Otherwise it adds hints.
 fn explain_sha256(
     mut error: CliError,
     dry_run_findings: &mut [String],
@@ -153,11 +157,15 @@ fn explain_sha256(
         [file] if file.is_file() => InputPath::of(file.clone()),
         _ => {
             // Only a single regular file can be hashed, so just mention the possibility.
-            error.advice = error.advice.and(sha256::MAY_BE_SHA256);
+            error.advice = error
+                .advice
+                .and(MAY_BE_OTHER_VERSION)
+                .and(sha256::MAY_BE_SHA256);
             return error;
         }
     };
     let Some(explanation) = sha256::explain(&source, what, expected, got) else {
+        error.advice = error.advice.and(MAY_BE_OTHER_VERSION);
         return error;
     };
 

@@ -1,5 +1,6 @@
 //! A repair by the node's user, in a database that has a file which that user cannot use.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
@@ -8,7 +9,7 @@ use crate::support::real_node::Host;
 use crate::support::run;
 
 /// A script that root runs in the database, the options of the repair, and a part of its error.
-const OBSTACLES: [(&str, &str, &str); 6] = [
+const OBSTACLES: [(&str, &str, &str); 7] = [
     ("echo started > nohup.out", "--keep-old", "nohup.out"),
     (
         "chown 0:0 000109.sst; chmod 644 000109.sst",
@@ -16,6 +17,7 @@ const OBSTACLES: [(&str, &str, &str); 6] = [
         "cannot hard-link",
     ),
     ("chmod 0 IDENTITY", "", "IDENTITY"),
+    ("chmod 0 IDENTITY", "--keep-old", "IDENTITY"),
     ("touch 000001.log", "", "000001.log"),
     ("mkdir -p archive; chmod 0 archive", "", "archive"),
     (
@@ -56,6 +58,16 @@ fn dry_run_finds_an_inaccessible_file_that_would_stop_the_repair() {
                 .args(line.split_whitespace()))
             .exits(3);
             assert!(outcome.stderr.contains(cause), "{line}: {outcome:?}");
+            let findings: Vec<&str> = outcome
+                .stderr
+                .lines()
+                .filter(|line| line.starts_with("  - "))
+                .collect();
+            assert_eq!(
+                BTreeSet::from_iter(&findings).len(),
+                findings.len(),
+                "{line}: {outcome:?}"
+            );
             assert_eq!(current(), before, "{line}");
         }
     }

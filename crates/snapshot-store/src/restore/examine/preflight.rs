@@ -4,13 +4,14 @@
 //! This file also checks the snapshot and estimates the disk space. The module `target` checks the
 //! database.
 
+use std::collections::BTreeSet;
 use std::mem;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use node_tables::StoredEventCursor;
-use snapshot_file::SnapshotSummary;
 use snapshot_file::space::{self, SpaceError};
+use snapshot_file::{SnapshotSummary, with_causes};
 
 use crate::database::OpenError;
 use crate::limits;
@@ -112,6 +113,10 @@ impl Preflight {
 
     /// Moves the `work_findings` to the `findings`, once it is certain that tables must be written.
     pub(in crate::restore) fn add_work_findings(&mut self) {
+        // The installation and the backup may both have found the same unreadable file.
+        let mut messages = BTreeSet::new();
+        self.work_findings
+            .retain(|finding| messages.insert(with_causes(finding)));
         self.findings.append(&mut self.work_findings);
     }
 
