@@ -130,7 +130,7 @@ impl<'a> Procedure<'a> {
             ),
             Self::CutWalAndRepair => format!(
                 "give up the damaged part of its WAL, which can lose the metadata of blobs \
-                 (docs/recovery.md, \"Lost metadata\"), and replace its tables, with {}",
+                 (docs/recovery.md, \"A damaged WAL\"), and replace its tables, with {}",
                 command_with("--replace-tables --wal-recovery point-in-time --keep-old")
             ),
             Self::RewriteCurrent(db) => format!(

@@ -26,7 +26,7 @@ const LOSS_OF_LAST_WRITE: &str = "a repair with that option keeps all other writ
     (docs/recovery.md, \"Wrong tables\")";
 /// Explains the cost of any larger cut of the WAL.
 const LOSS_OF_WRITES: &str = "the node fetches lost slivers again, but the metadata of blobs can \
-    be lost too, and you must then copy it from a peer (docs/recovery.md, \"Lost metadata\")";
+    be lost too, and you must then copy it from a peer (docs/recovery.md, \"A damaged WAL\")";
 
 /// The advice of a command that only reads the database.
 pub(super) fn advice_for_reader(error: &OpenError) -> Advice {

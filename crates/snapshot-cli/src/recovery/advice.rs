@@ -42,7 +42,7 @@ pub(super) fn error(
         NoPlan::NoPeers => CliError::usage(format!(
             "no other operator's store was named: add one {WHERE_PEERS_ARE_ADDED}, or pass this \
              node's own store with --from and values that you trust with --expect-blob-id and \
-             --expect-invalid-blobs (docs/recovery.md, \"Without peers\")",
+             --expect-invalid-blobs (docs/recovery.md, \"Recover without peers\")",
         )),
         NoPlan::NoMirror => CliError::usage(
             "no mirror was given: pass --from; only Mainnet and Testnet have a public aggregator",
@@ -180,7 +180,8 @@ fn steps(
         (Purpose::Repair, _) => {
             steps.push(
                 "the node still has its tables, so start it again meanwhile; if it cannot run on \
-                 them, replace them with a confirmed snapshot (docs/recovery.md, \"Without peers\")"
+                 them, replace them with a confirmed snapshot (docs/recovery.md, \
+                 \"Recover without peers\")"
                     .to_owned(),
             );
         }

@@ -168,7 +168,7 @@ fn explain(report: &MetadataReport, database: &Database, open: &OpenArgs, out: &
     if has_lost_writes {
         out.warn(
             "the list may be too short, because the node can claim metadata that the damaged WAL \
-             has lost: repair the database first (docs/recovery.md, \"Lost metadata\")",
+             has lost: repair the database first (docs/recovery.md, \"A damaged WAL\")",
         );
     } else if let Some(warning) = warning_about_status(database, report) {
         out.warn(warning);

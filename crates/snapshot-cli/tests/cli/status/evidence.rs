@@ -132,7 +132,7 @@ fn status_suggests_recovery_from_a_certified_snapshot_only_if_the_chain_has_one(
     for options in [chain.as_str(), ""] {
         let outcome = node
             .status(options)
-            .refused(3, &["--peer STORE", "replace STORE with", "Without peers"]);
+            .refused(3, &["--peer STORE", "replace STORE with", " without peers"]);
         assert!(!outcome.stderr.contains("--certified"), "{outcome:?}");
     }
 }
@@ -461,7 +461,7 @@ fn status_advises_the_user_what_to_do_if_no_snapshot_has_a_majority() {
 
     node.write("reference", format!("11 {}", node.content("wrong.bin")));
     let advice = text(&node.is("differs", "--reference reference")["advice"]);
-    assert!(advice.contains("Without peers"), "{advice}");
+    assert!(advice.contains("Compare without peers"), "{advice}");
 }
 
 #[test]

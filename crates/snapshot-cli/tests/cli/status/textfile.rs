@@ -140,7 +140,7 @@ fn status_metrics_show_whether_the_node_could_recover_from_a_lost_disk() {
 
     let (value, outcome) = gauge("");
     assert_eq!(value, None);
-    outcome.refused(3, &["Without peers"]);
+    outcome.refused(3, &[" without peers"]);
 }
 
 #[test]

@@ -577,7 +577,7 @@ fn recovery_advice(args: &StatusArgs, facts: &Facts) -> String {
         return format!("run {}, or see docs/recovery.md", bootstrap(" --certified"));
     }
     format!(
-        "run {}, or see \"Without peers\" in docs/recovery.md; nothing names a peer: {}",
+        "run {}, or see \"Recover without peers\" in docs/recovery.md; nothing names a peer: {}",
         bootstrap(&" --peer STORE".repeat(3)),
         args.installation.peers_file.how_to_name_peers()
     )

@@ -53,7 +53,7 @@ const REPAIR_WOULD_FAIL: &str = "no repair is printed, because it would fail now
     https://; try again when the warnings are gone";
 const NO_PEER_HAS_OWN_SNAPSHOT: &str = "no peer has this node's own snapshot, and another node's \
     file could change more than the marks: restore the node's own file with a confirmed list \
-    (docs/recovery.md, \"Without peers\")";
+    (docs/recovery.md, \"Recover without peers\")";
 const FEW_LISTS: &str = "too few peers deliver a complete list, so the repair is only the first \
     step, and prints how to add a list that another operator confirms; ";
 

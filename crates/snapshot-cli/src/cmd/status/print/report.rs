@@ -262,7 +262,7 @@ pub(crate) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Opti
         .is_some_and(|marks| marks.has_newer_list);
     let advice_without_sources = format!(
         "{}; if no other operator publishes snapshots, use --reference: see docs/operations.md, \
-         \"Without peers\"",
+         \"Compare without peers\"",
         facts.peers_file.how_to_name_peers()
     );
 
@@ -300,7 +300,8 @@ pub(crate) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Opti
     } else if facts.peers.is_empty() {
         (
             "there is nothing to compare with",
-            "the reference needs a line for this epoch: see docs/operations.md, \"Without peers\"",
+            "the reference needs a line for this epoch: see docs/operations.md, \
+             \"Compare without peers\"",
         )
     } else {
         (
