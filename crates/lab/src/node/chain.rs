@@ -15,7 +15,7 @@ pub struct Chain {
     state: Mutex<ChainState>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ChainState {
     epoch: Epoch,
     /// The invalid blobs, whose data other nodes have deleted.

@@ -4,7 +4,6 @@
 use std::path::Path;
 
 use snapshot_format::Epoch;
-use tokio::runtime::{self, Runtime};
 
 use super::member::Member;
 use super::oracle::{Expected, MIX, Oracle};
@@ -48,9 +47,6 @@ fn run(
     mut on_boundary: impl FnMut(Epoch, &[Option<String>]),
     position: &mut Position,
 ) -> Result<Statistics, Finding> {
-    let runtime = runtime::Builder::new_current_thread()
-        .enable_time()
-        .build()?;
     let plan = ClusterPlan::new(cluster);
     let restore = if cluster.restore {
         RestorePlan::new(cluster.seed, plan.nodes.len(), plan.epoch_lengths.len())
@@ -58,7 +54,7 @@ fn run(
         None
     };
     let restore = restore.as_ref();
-    let mut members = create_members(cluster, &plan, restore, dir, &runtime, position)?;
+    let mut members = create_members(cluster, &plan, restore, dir, position)?;
     let mut workload = Workload::new(cluster.seed, MIX);
     let mut oracle = Oracle::empty(Some(plan.activation_epoch));
     let mut total = Statistics::default();
@@ -116,14 +112,13 @@ fn run(
 }
 
 /// Creates each node of the plan in a subdirectory of `dir`.
-fn create_members<'a>(
+fn create_members(
     cluster: &Cluster,
     plan: &ClusterPlan,
     restore: Option<&RestorePlan>,
     dir: &Path,
-    runtime: &'a Runtime,
     position: &mut Position,
-) -> Result<Vec<Member<'a>>, Finding> {
+) -> Result<Vec<Member>, Finding> {
     // Opening a node creates an empty database, which the members copy.
     let template = dir.join("new");
     drop(ReferenceNode::open(&template, NodeConfig::default())?);
@@ -145,14 +140,14 @@ fn create_members<'a>(
         // A seed has independent streams of random numbers. The events use 0, and the plan uses 1.
         let rng = crate::random(cluster.seed, 2 + node as u64);
         let dir = dir.join(format!("node-{node}"));
-        let member = Member::new(dir, &template, node_plan, rng, runtime, cluster.mutation)?;
+        let member = Member::new(dir, &template, node_plan, rng, cluster.mutation)?;
         members.push(member);
     }
     Ok(members)
 }
 
 /// The digest of the expected sealed snapshot, if a checkpoint or snapshot of `member` matched it.
-fn verified_digest(member: &Member<'_>, expected: &Expected) -> Option<String> {
+fn verified_digest(member: &Member, expected: &Expected) -> Option<String> {
     let was_compared = member
         .compared
         .iter()

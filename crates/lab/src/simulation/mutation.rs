@@ -83,6 +83,19 @@ impl Mutation {
         self >= Self::WrongAggregateRule
     }
 
+    /// Whether this mistake is injected only into the set-up "Wait in a task".
+    pub(super) const fn needs_task(self) -> bool {
+        matches!(
+            self,
+            Self::GuardAfterFinisher
+                | Self::CheckpointBeforeGc
+                | Self::ViewBeforeGc
+                | Self::ViewAfterNextEvent
+                | Self::VoteWithoutWaiting
+                | Self::VoteForPreviousFile
+        )
+    }
+
     /// Handles `EpochChangeStart`, in the wrong order if that is the mistake.
     pub(super) async fn handle_boundary(
         self,

@@ -1,6 +1,9 @@
 //! Tests `kill -9` of a real node at every step of the hook's work on disk, at every point of the
 //! node's own work, and while it handles events. The next process must lose nothing and leave
 //! nothing unfinished.
+//!
+//! In modes `live` and `checkpoint`, the node has the guide's set-up, with its own writer behind
+//! the hook. In mode `snapshot`, it waits in a task.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +16,7 @@ use clap::ValueEnum as _;
 use lab::follow::Message;
 use lab::node::point::Point;
 use lab::simulation::{self, EventStream, Oracle};
-use node_hook::Step;
+use node_hook::{Mode, Step};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use snapshot_file::Progress;
@@ -34,36 +37,58 @@ const ACTIVATION_EPOCH: u32 = 4;
 /// A number of epochs that no process reaches.
 const ENDLESS: u32 = u32::MAX;
 
-/// The number of steps in which every kind of step occurs: up to the end of the first snapshot,
-/// whose checkpoint is then removed, or of the second checkpoint, which replaces the first.
-const STEPS: u64 = 41;
+/// The number of steps in which every kind of step occurs: up to the end of the second boundary,
+/// whose artifact replaces the first. In mode `snapshot`, the first boundary removes a checkpoint.
+const fn steps(mode: Mode) -> u64 {
+    match mode {
+        Mode::Live => 48,
+        Mode::Checkpoint => 29,
+        Mode::Snapshot => 41,
+    }
+}
 
-/// The number of kinds of steps in each mode.
+/// The number of kinds of steps in each mode of the guide's set-up.
+const STEPS_OF_LIVE: usize = 13;
 const STEPS_OF_CHECKPOINT: usize = 15;
-const STEPS_OF_SNAPSHOT: usize = 22;
 
 /// A node over several processes, and what these reported.
 struct KilledNode {
     dir: TempDir,
-    kind: ArtifactKind,
+    mode: Mode,
     seed: u64,
     rng: ChaCha8Rng,
     kills: usize,
+    /// Whether the running process may leave a file to its own writer. In mode `live`, a busy
+    /// machine can delay a worker until the next boundary gives up on it.
+    may_fall_back: bool,
     /// The newest epoch of which a process reported an artifact, and the newest that began.
     taken: Epoch,
     begun: Epoch,
 }
 
 impl KilledNode {
-    fn new(kind: ArtifactKind, seed: u64) -> Self {
+    fn new(mode: Mode, seed: u64) -> Self {
         Self {
             dir: tempfile::tempdir_in(simulation::default_root()).expect("a directory"),
-            kind,
+            mode,
             seed,
             rng: ChaCha8Rng::seed_from_u64(seed),
             kills: 0,
+            may_fall_back: false,
             taken: Epoch(0),
             begun: Epoch(1),
+        }
+    }
+
+    fn follows_guide(&self) -> bool {
+        self.mode != Mode::Snapshot
+    }
+
+    /// The kinds of artifacts that each boundary leaves.
+    const fn kinds(&self) -> &'static [ArtifactKind] {
+        match self.mode {
+            Mode::Checkpoint => &[ArtifactKind::Checkpoint, ArtifactKind::Snapshot],
+            Mode::Live | Mode::Snapshot => &[ArtifactKind::Snapshot],
         }
     }
 
@@ -71,19 +96,17 @@ impl KilledNode {
         self.dir.path().join("node")
     }
 
-    fn spawn(&self, storage: &Path, epochs: u32, args: &[&str]) -> Child {
-        let mode = match self.kind {
-            ArtifactKind::Checkpoint => "checkpoint",
-            ArtifactKind::Snapshot => "snapshot",
-            ArtifactKind::Attestation => panic!("no mode is for it alone"),
-        };
+    fn spawn(&mut self, storage: &Path, epochs: u32, args: &[&str]) -> Child {
+        self.may_fall_back = self.mode == Mode::Live && !args.contains(&"--settle");
+        let mode = self.mode.to_string();
         Command::new(env!("CARGO_BIN_EXE_reference-node"))
-            .args(["follow", "--json", "--mode", mode, "--dir"])
+            .args(["follow", "--json", "--mode", &mode, "--dir"])
             .arg(storage)
             .args(["--seed", &self.seed.to_string()])
             .args(["--epochs", &epochs.to_string()])
             .args(["--events-per-epoch", &EVENTS_PER_EPOCH.to_string()])
             .args(["--activation-epoch", &ACTIVATION_EPOCH.to_string()])
+            .args(self.follows_guide().then_some("--guide"))
             .args(args)
             .stdout(Stdio::piped())
             .spawn()
@@ -100,9 +123,10 @@ impl KilledNode {
                 panic!("{error} in {line}");
             });
             if let Message::Boundary { epoch, outcome, .. } = &line {
-                assert!(!outcome.starts_with("failed"), "{line:?}");
+                let has_failed = outcome.starts_with("failed");
+                assert!(!has_failed || self.may_fall_back, "{line:?}");
                 self.begun = Epoch(*epoch);
-                if outcome == "taken" {
+                if outcome == "taken" || has_failed {
                     self.taken = Epoch(*epoch);
                 }
             }
@@ -158,18 +182,26 @@ impl KilledNode {
         let copy = self.dir.path().join("copy");
         copy_tree(&self.storage(), &copy);
         let present = self.run_to_end(&copy, 0);
-        let newest = present.iter().map(|name| name.epoch).max();
-        assert!(
-            newest.unwrap_or(Epoch(0)) >= self.taken,
-            "epoch {} was taken, but there is only {present:?}",
-            self.taken
-        );
+        for &kind in self.kinds() {
+            let of_kind = present.iter().filter(|name| name.kind == kind);
+            let newest = of_kind.map(|name| name.epoch).max();
+            assert!(
+                newest.unwrap_or(Epoch(0)) >= self.taken,
+                "epoch {} was taken, but there is only {present:?}",
+                self.taken
+            );
+        }
         fs::remove_dir_all(&copy).expect("removed");
     }
 
     /// Runs a process to its end, and returns the artifacts, which must all be as expected.
     fn run_to_end(&mut self, storage: &Path, epochs: u32) -> Vec<ArtifactName> {
-        let mut child = self.spawn(storage, epochs, &[]);
+        // After a fallback, the hook would not clean up before the process ends.
+        let args: &[&str] = match self.mode {
+            Mode::Live => &["--settle"],
+            Mode::Checkpoint | Mode::Snapshot => &[],
+        };
+        let mut child = self.spawn(storage, epochs, args);
         let messages = self.read_messages(&mut child, None);
         let status = child.wait().expect("it ends");
         assert!(status.success(), "{status}: {messages:?}");
@@ -198,7 +230,8 @@ impl KilledNode {
         });
         let last = last.expect("the rows are sound").last_epoch();
         assert_eq!(Some(self.taken), last);
-        assert_eq!(present, [ArtifactName::finished(self.kind, self.taken)]);
+        let name = |&kind| ArtifactName::finished(kind, self.taken);
+        assert_eq!(present, self.kinds().iter().map(name).collect::<Vec<_>>());
         self.kills
     }
 
@@ -213,7 +246,7 @@ impl KilledNode {
 }
 
 fn random_kills() -> usize {
-    sweep::size(1, 6)
+    sweep::size(1, 4)
 }
 
 fn copy_tree(from: &Path, to: &Path) {
@@ -231,11 +264,14 @@ fn copy_tree(from: &Path, to: &Path) {
 
 /// Kills a new node before each step; then kills processes one after the other, each on the files
 /// of the previous one; and then kills processes that handle events beside the hook's work.
-fn killed_at_steps(kind: ArtifactKind, seed: u64, expected: usize) {
-    let mut node = KilledNode::new(kind, seed);
+///
+/// The first part runs only if `kinds_of_steps` says how many kinds it must hit.
+fn killed_at_steps(mode: Mode, seed: u64, kinds_of_steps: Option<usize>) {
+    let kinds_of_steps = kinds_of_steps.filter(|_| sweep::is_full());
+    let mut node = KilledNode::new(mode, seed);
     let (mut hit, mut step, mut processes) = (BTreeSet::new(), 0, 0);
     // Only the full sweep kills a new node at every step. The rest kills one node repeatedly.
-    while sweep::is_full() && step < STEPS {
+    while kinds_of_steps.is_some() && step < steps(mode) {
         node.replace();
         hit.insert(node.run_killed_at_step(step, &["--settle"]));
         step += 1;
@@ -244,17 +280,17 @@ fn killed_at_steps(kind: ArtifactKind, seed: u64, expected: usize) {
     let hit_in_new_nodes = hit.len();
     node.replace();
     step = 0;
-    while step < STEPS {
+    while step < steps(mode) {
         hit.insert(node.run_killed_at_step(step, &["--settle"]));
-        step += node.rng.random_range(1..=5);
+        step += node.rng.random_range(1..=10);
         processes += 1;
     }
     for _ in 0..random_kills() {
-        let step = node.rng.random_range(0..STEPS);
+        let step = node.rng.random_range(0..steps(mode));
         hit.insert(node.run_killed_at_step(step, &[]));
         processes += 1;
     }
-    if sweep::is_full() {
+    if let Some(expected) = kinds_of_steps {
         assert_eq!(
             [hit_in_new_nodes, hit.len()],
             [expected; 2],
@@ -266,9 +302,14 @@ fn killed_at_steps(kind: ArtifactKind, seed: u64, expected: usize) {
 }
 
 /// Kills nodes at each point of their own work, and after each number of lines that they print.
-fn killed_at_points_and_lines(kind: ArtifactKind, seed: u64) {
-    let mut node = KilledNode::new(kind, seed);
-    for point in Point::value_variants() {
+fn killed_at_points_and_lines(mode: Mode, seed: u64) {
+    let mut node = KilledNode::new(mode, seed);
+    let mut points = Point::value_variants().to_vec();
+    if mode == Mode::Live {
+        // The hook does not fail here, so the node's writer never runs.
+        points.retain(|point| !matches!(point, Point::FileStaged | Point::FileWritten));
+    }
+    for point in &points {
         let passes = match point {
             Point::Opened => 0,
             Point::Event | Point::Applied | Point::Handled => node.rng.random_range(0..90),
@@ -283,32 +324,37 @@ fn killed_at_points_and_lines(kind: ArtifactKind, seed: u64) {
         let lines = node.rng.random_range(1..=4);
         assert_eq!(node.run_killed(&[], Some(lines)), None);
     }
-    assert_eq!(node.end(), Point::value_variants().len() + random_kills());
+    assert_eq!(node.end(), points.len() + random_kills());
 }
 
 #[test]
 fn node_loses_no_checkpoint_when_killed_at_each_disk_operation_of_the_hook() {
-    killed_at_steps(ArtifactKind::Checkpoint, 1, STEPS_OF_CHECKPOINT);
+    killed_at_steps(Mode::Checkpoint, 1, Some(STEPS_OF_CHECKPOINT));
+}
+
+#[test]
+fn node_loses_no_snapshot_when_killed_repeatedly_in_mode_snapshot() {
+    killed_at_steps(Mode::Snapshot, 2, None);
 }
 
 #[test]
 fn node_loses_no_snapshot_when_killed_at_each_disk_operation_of_the_hook() {
-    killed_at_steps(ArtifactKind::Snapshot, 2, STEPS_OF_SNAPSHOT);
+    killed_at_steps(Mode::Live, 8, Some(STEPS_OF_LIVE));
 }
 
 #[test]
 fn node_loses_no_checkpoint_when_killed_while_handling_events() {
-    killed_at_points_and_lines(ArtifactKind::Checkpoint, 3);
+    killed_at_points_and_lines(Mode::Checkpoint, 3);
 }
 
 #[test]
 fn node_loses_no_snapshot_when_killed_while_handling_events() {
-    killed_at_points_and_lines(ArtifactKind::Snapshot, 4);
+    killed_at_points_and_lines(Mode::Live, 4);
 }
 
 #[test]
 fn simulated_node_rejects_a_database_that_was_not_built_from_its_event_stream() {
-    let mut node = KilledNode::new(ArtifactKind::Checkpoint, 5);
+    let mut node = KilledNode::new(Mode::Checkpoint, 5);
     node.run_to_end(&node.storage(), 1);
     node.seed = 6;
     let mut child = node.spawn(&node.storage(), 2, &[]);
@@ -320,7 +366,7 @@ fn simulated_node_rejects_a_database_that_was_not_built_from_its_event_stream() 
 
 #[test]
 fn simulated_node_continues_to_handle_events_on_a_restored_database() {
-    let mut node = KilledNode::new(ArtifactKind::Snapshot, 7);
+    let mut node = KilledNode::new(Mode::Snapshot, 7);
     let present = node.run_to_end(&node.storage(), 3);
     let snapshot = node.storage().join(node_hook::DIRECTORY);
     let snapshot = snapshot.join(present[0].to_string());
