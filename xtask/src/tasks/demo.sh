@@ -70,9 +70,9 @@ read_boundary() {
 start_node() {
     name=$1
     shift
-    echo "\$ reference-node follow --dir $name/db --mode checkpoint --epochs 3 --seed $seed --keep-running${1:+ $*} &"
+    echo "\$ reference-node follow --dir $name/db --guide --mode checkpoint --epochs 3 --seed $seed --keep-running${1:+ $*} &"
     mkfifo ".$name"
-    reference-node follow --dir "$name/db" --mode checkpoint --epochs 3 --seed "$seed" --keep-running "$@" \
+    reference-node follow --dir "$name/db" --guide --mode checkpoint --epochs 3 --seed "$seed" --keep-running "$@" \
         < .running > ".$name" 3>&- &
     grep -q '"ended"' ".$name" || fail "$name has not reached the boundary"
 }
