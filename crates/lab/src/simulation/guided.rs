@@ -1,5 +1,5 @@
 //! Runs the starts, boundaries and shutdowns of a node with the guide's set-up, and checks what
-//! `docs/lifecycle.md`, "Guarantees", promises for them.
+//! `docs/hook.md`, "Guarantees", promises for them.
 //!
 //! The node's own writer stands behind the hook, so no fault of the hook excuses a missing or wrong
 //! file. The file is durable when the node reads it, and stays until the next boundary.
