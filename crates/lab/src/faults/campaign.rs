@@ -6,22 +6,23 @@
 //! `interleave` define the possible cases, this file selects among them, and `judge` finds
 //! violations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 use std::time::Instant;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum as _};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
-use super::commands::{self, Command, FaultKind, Fixtures, Promise};
+use super::commands::{self, Command, FaultKind, Promise};
+use super::fixtures::Fixtures;
 use super::interleave::{self, Answers, SCENARIOS, Scenario};
-use super::judge::{Baseline, Trial, Violations};
+use super::judge::{self, Baseline, Trial, Violations};
 use super::starting_node;
-use super::supervise::Run;
+use super::supervise::{Operation, Run};
 use super::worker::Worker;
 use crate::simulation;
 
@@ -40,13 +41,17 @@ pub(crate) struct Options {
     /// Only these kinds of faults
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     kinds: Vec<FaultKind>,
-    /// At most this many faults, chosen by the seed
+    /// At most this many faults, chosen by the seed; 0 prints how many each command has
     #[arg(long, value_name = "N")]
     count: Option<usize>,
+    /// Only one of the operations that differ in nothing but the numbers in their paths, chosen by
+    /// the seed
+    #[arg(long)]
+    distinct: bool,
     /// At most this many interleavings of readers with a node, chosen by the seed
     #[arg(long, value_name = "N", default_value_t = 1000)]
     interleavings: usize,
-    /// Kills of `restore --replace-tables` at random moments
+    /// Kills of each repair at random moments
     #[arg(long, value_name = "N", default_value_t = 1000)]
     random_kills: usize,
     /// Seed that selects the cases
@@ -143,10 +148,10 @@ impl Counts {
 pub(crate) fn run(options: &Options) -> Result<bool> {
     let root = options.dir.clone().unwrap_or_else(simulation::default_root);
     let dir = tempfile::TempDir::with_prefix_in("faults-", root)?;
-    let fixtures = Fixtures::make(dir.path().join("fixtures"))?;
+    let mut commands = select_commands(options)?;
+    let fixtures = Fixtures::make(dir.path().join("fixtures"), &mut commands)?;
     let new_worker = |name: &str| Worker::new(&fixtures, dir.path().join(name));
 
-    let commands = select_commands(options, &fixtures)?;
     let mut tally = Tally::new();
     let cases = select_cases(options, &commands, &new_worker("alone")?, &mut tally)?;
     if options.case.is_some()
@@ -201,6 +206,16 @@ fn rerun_command(name: &str, options: &Options) -> String {
     )
 }
 
+fn print_case_counts(commands: &[Command], faults: &[Case<'_>]) {
+    for Command { name, .. } in commands {
+        let count = faults
+            .iter()
+            .filter(|case| case.command.name == *name)
+            .count();
+        println!("{name}: {count} faults");
+    }
+}
+
 fn print_table(tally: &Tally<'_>) {
     println!(
         "\n{:<22} {:<26} operations    tried violations",
@@ -226,7 +241,7 @@ fn report_violations(case: &str, violations: &Violations, rerun_hint: &str) -> C
 }
 
 /// The commands that `--only` and `--case` name, or all commands by default.
-fn select_commands(options: &Options, fixtures: &Fixtures) -> Result<Vec<Command>> {
+fn select_commands(options: &Options) -> Result<Vec<Command>> {
     let mut only: Vec<&str> = options.only.iter().map(String::as_str).collect();
     if let Some(case) = &options.case
         && let Some(command) = case.split('/').next()
@@ -234,13 +249,7 @@ fn select_commands(options: &Options, fixtures: &Fixtures) -> Result<Vec<Command
         only.push(command);
     }
 
-    let mut commands = commands::all(fixtures);
-    let known: Vec<&str> = commands.iter().map(|command| &*command.name).collect();
-    if let Some(name) = only.iter().find(|name| !known.contains(*name)) {
-        bail!("no command `{name}`; there are: {}", known.join(", "));
-    }
-
-    commands.retain(|command| only.is_empty() || only.contains(&command.name.as_str()));
+    let mut commands = commands::select(&only)?;
     if options.interleavings == 0 && options.case.is_none() {
         commands.retain(|command| command.promise != Promise::ConsistentRead);
     }
@@ -256,6 +265,8 @@ fn select_cases<'a>(
     tally: &mut Tally<'a>,
 ) -> Result<Vec<Case<'a>>> {
     let mut faults = Vec::new();
+    // For each of the `faults`, what `--distinct` compares.
+    let mut signatures = Vec::new();
     let mut random_kills = Vec::new();
     let mut interleavings = Vec::new();
     let is_wanted = |kind: &&FaultKind| options.kinds.is_empty() || options.kinds.contains(kind);
@@ -280,7 +291,7 @@ fn select_cases<'a>(
             continue;
         }
 
-        let (baseline, violations) = Baseline::new(worker, command)?;
+        let (baseline, violations) = judge::run_baseline(worker, command)?;
         let baseline = Arc::new(baseline);
         let is_repair = command.promise == Promise::Repair;
         for &kind in FaultKind::value_variants().iter().filter(is_wanted) {
@@ -290,7 +301,13 @@ fn select_cases<'a>(
                     add_cases(&mut random_kills, fault, options.random_kills);
                 }
                 FaultKind::Node if !is_repair => {}
-                _ => add_cases(&mut faults, fault, baseline.count_operations(command, kind)),
+                _ => {
+                    let operations = baseline.operations(command, kind);
+                    add_cases(&mut faults, fault, operations.len());
+                    let signature =
+                        |operation: &Operation| (&command.name, kind, operation.signature());
+                    signatures.extend(operations.into_iter().map(signature));
+                }
             }
         }
 
@@ -308,7 +325,18 @@ fn select_cases<'a>(
     }
 
     let mut rng = crate::random(options.seed, 0);
-    faults.shuffle(&mut rng);
+    let mut shuffled: Vec<_> = faults.into_iter().zip(signatures).collect();
+    shuffled.shuffle(&mut rng);
+    if options.distinct {
+        let mut seen = HashSet::new();
+        shuffled.retain(|(_, signature)| seen.insert(signature.clone()));
+        // Frequent operations are now at the front, where `--count` would prefer them.
+        shuffled.shuffle(&mut rng);
+    }
+    let mut faults: Vec<_> = shuffled.into_iter().map(|(case, _)| case).collect();
+    if options.count == Some(0) {
+        print_case_counts(commands, &faults);
+    }
     interleavings.shuffle(&mut rng);
     faults.truncate(options.count.unwrap_or(usize::MAX));
     interleavings.truncate(options.interleavings);
@@ -381,6 +409,7 @@ mod tests {
             only: Vec::new(),
             kinds: Vec::new(),
             count: None,
+            distinct: false,
             interleavings: 0,
             random_kills: 2000,
             seed: 7,

@@ -11,15 +11,15 @@ use std::process::{self, Child, ChildStdout, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
+use node_tables::ColumnFamily;
 use node_tables::merge::ChangeType;
-use node_tables::{BlobInfo, ColumnFamily};
 use rocksdb::WriteBatch;
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 
 use self::Action::{Flush, Wait, Write};
 use super::commands::Command;
 use super::judge::Violations;
-use super::node_writes::{store_new_metadata, store_slivers};
+use super::node_writes::{has_metadata_flag, store_new_metadata, store_slivers};
 use super::supervise::{Exit, Fault, Run, THIS_BINARY};
 use super::syscalls::Class;
 use super::worker::Worker;
@@ -311,13 +311,6 @@ fn delete_some_metadata(tables: &Tables) -> Result<()> {
         }
     }
     tables.write(batch)
-}
-
-/// Whether this `row` of `aggregate_blob_info` has the flag that the blob's metadata is stored.
-pub(crate) fn has_metadata_flag(row: &BlobInfo) -> bool {
-    let mut cleared = *row;
-    cleared.set_metadata_stored(false);
-    cleared != *row
 }
 
 /// Registers the same blob objects in every run, so that the answers of two runs are comparable.

@@ -6,9 +6,11 @@
 
 mod campaign;
 mod commands;
-mod damaged_wal;
+mod fixtures;
 mod interleave;
 mod judge;
+#[cfg(test)]
+mod manual;
 mod node_writes;
 mod power_loss;
 mod sequences;
@@ -117,6 +119,7 @@ fn watch(
     let plan = supervise::Plan {
         program,
         dir: &std::env::current_dir()?,
+        environment: &[],
         watched: &below.canonicalize()?,
         classes: kind.map_or(Class::ALL, FaultKind::classes),
         output: output.path(),

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
+use node_tables::BlobInfo;
 use snapshot_format::BlobId;
 
 use crate::node::families::{Tuning, of_shard};
@@ -31,6 +32,13 @@ pub(super) fn store_new_metadata(tables: &Tables) -> Result<()> {
     let mut blob_id = [0; 32];
     blob_id[..8].copy_from_slice(&tables.database().latest_sequence_number().to_be_bytes());
     tables.store_metadata(&BlobId::new(blob_id))
+}
+
+/// Whether this `row` of `aggregate_blob_info` has the flag that the blob's metadata is stored.
+pub(crate) fn has_metadata_flag(row: &BlobInfo) -> bool {
+    let mut cleared = *row;
+    cleared.set_metadata_stored(false);
+    cleared != *row
 }
 
 /// Makes the database `db` cheap to copy: compacts it, reopens it to write a short WAL, and deletes

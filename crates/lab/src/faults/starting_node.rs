@@ -83,7 +83,7 @@ fn finish_repair(
         }
     }
 
-    if worker.digest()? != baseline.digest {
+    if worker.digest(command)? != baseline.digest {
         return Ok(Some("the tables are not the snapshot's".to_owned()));
     }
     let expected_hashes = baseline.other_families.as_ref().map(row_hashes);

@@ -3,7 +3,7 @@
 //! For each test case, a [`Worker`] copies the input files there, runs a command with an injected
 //! fault, and reads the files that remain into a [`Tree`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -11,8 +11,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use nix::libc::{S_IFMT, S_IFREG};
 
-use super::commands::{Command, Fixtures, HOOK_DIR, Promise};
+use super::commands::{Command, HOOK_DIR, Promise, digest_arguments};
+use super::fixtures::{Fixtures, network};
 use super::supervise::{self, Exit, Fault, Plan, Run, TIME_LIMIT};
 use super::syscalls::Class;
 use crate::node::families::{Contents, OTHERS, contents};
@@ -29,6 +31,7 @@ pub(crate) struct Worker<'a> {
 impl<'a> Worker<'a> {
     pub(crate) fn new(fixtures: &'a Fixtures, dir: PathBuf) -> Result<Self> {
         fs::create_dir_all(&dir)?;
+        let dir = dir.canonicalize()?;
         Ok(Self { fixtures, dir })
     }
 
@@ -47,6 +50,9 @@ impl<'a> Worker<'a> {
             let (fixture, name) = input.split_once('=').unwrap_or((input, input));
             let source = self.fixtures.dir.join(fixture);
             crate::copy(&source, &case.join(name), |_| false)?;
+        }
+        if matches!(command.promise, Promise::Verdict(_)) {
+            network::adopt_state(&case)?;
         }
 
         let hook_dir = case.join(HOOK_DIR);
@@ -114,6 +120,7 @@ impl<'a> Worker<'a> {
         let plan = Plan {
             program: &command_line,
             dir: &self.case_dir(),
+            environment: &network::environment(&self.case_dir()),
             watched: &self.case_dir().join(watched_path),
             classes,
             output: &self.dir,
@@ -129,11 +136,13 @@ impl<'a> Worker<'a> {
         }
     }
 
-    /// The file digest of a snapshot of the restored database `db`. It uses format version 2, so
-    /// that it also covers the marks.
-    pub(crate) fn digest(&self) -> Result<String> {
-        let epoch = &self.fixtures.restored_epoch;
-        let arguments = format!("digest --files db --format-version 2 --epoch {epoch}");
+    /// The file digest of the rows and marks that `command` has restored in `db`.
+    pub(crate) fn digest(&self, command: &Command) -> Result<String> {
+        let epoch = match self.fixtures.network(command) {
+            Some(_) => network::EPOCH,
+            None => self.fixtures.restored_epoch,
+        };
+        let arguments = digest_arguments(epoch);
         let run = self.run(&self.fixtures.blob_snapshot, &arguments)?;
         let digest = run.stdout.split_whitespace().next().unwrap_or("");
         let is_digest = run.exit == Exit::Code(0) && digest.len() == 16;
@@ -148,7 +157,7 @@ impl<'a> Worker<'a> {
 }
 
 /// A file, a directory or a link.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Entry {
     /// Its type and permissions.
     mode: u32,
@@ -157,7 +166,7 @@ pub(crate) struct Entry {
 }
 
 /// The recursive contents of a directory, by relative path.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Tree {
     pub(crate) entries: BTreeMap<PathBuf, Entry>,
 }
@@ -190,6 +199,21 @@ impl Tree {
 
     pub(crate) fn paths(&self) -> impl Iterator<Item = &Path> {
         self.entries.keys().map(PathBuf::as_path)
+    }
+
+    /// Whether `path` is a regular file.
+    pub(crate) fn is_file(&self, path: &Path) -> bool {
+        self.entries
+            .get(path)
+            .is_some_and(|entry| entry.mode & S_IFMT == S_IFREG)
+    }
+
+    /// Whether this tree contains, under any name, each file that `source` has at these `paths`.
+    pub(crate) fn has_files_of(&self, source: &Self, paths: &BTreeSet<&Path>) -> bool {
+        paths
+            .iter()
+            .filter_map(|path| source.bytes(path))
+            .all(|bytes| self.has_file_with(bytes))
     }
 
     /// Whether any file has exactly these contents.

@@ -23,7 +23,7 @@ use clap::Args;
 
 use self::play::{Player, Setup};
 use self::rules::Rule;
-use super::commands::Fixtures;
+use super::fixtures::Fixtures;
 use super::worker::Worker;
 use crate::simulation;
 
@@ -49,7 +49,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     let start = Instant::now();
     let root = options.dir.clone().unwrap_or_else(simulation::default_root);
     let dir = tempfile::TempDir::with_prefix_in("sequences-", root)?;
-    let fixtures = Fixtures::make(dir.path().join("fixtures"))?;
+    let fixtures = Fixtures::make(dir.path().join("fixtures"), &mut [])?;
     let worker = |thread: usize| Worker::new(&fixtures, dir.path().join(thread.to_string()));
     let setup = Setup::measure(&worker(0)?)?;
 

@@ -13,7 +13,7 @@ use node_tables::NodeStatus;
 use rocksdb::IteratorMode;
 use snapshot_store::Db;
 
-use crate::faults::interleave::has_metadata_flag;
+use crate::faults::node_writes::has_metadata_flag;
 use crate::faults::worker::Worker;
 use crate::node::families::{METADATA, Tuning, db_options};
 use crate::node::shards::ShardStatus;
