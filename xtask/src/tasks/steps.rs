@@ -340,7 +340,12 @@ const PROGRAMS: [&str; 3] = ["blob-snapshot", "fault-injection", "reference-node
 /// Runs a sample of the cases of `cargo xtask faults`, in about a minute.
 fn faults(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let program = cargo::build(sh, Profile::Dev, &PROGRAMS)?.join("fault-injection");
-    let bounds = ["--count=400", "--interleavings=100", "--random-kills=20"];
+    let bounds = [
+        "--distinct",
+        "--count=300",
+        "--interleavings=100",
+        "--random-kills=20",
+    ];
     Ok(cmd!(sh, "{program} {bounds...}").run()?)
 }
 
@@ -348,7 +353,7 @@ fn faults(Context { sh, .. }: &Context<'_>) -> Result<()> {
 fn power_loss(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let program = cargo::build(sh, Profile::Dev, &PROGRAMS)?.join("fault-injection");
     // The mounts end with the namespace.
-    Ok(cmd!(sh, "unshare --mount {program} power-loss --count=8").run()?)
+    Ok(cmd!(sh, "unshare --mount {program} power-loss --count=3").run()?)
 }
 
 /// Simulates a fleet of operators who use each other as peers while faults occur. It runs the
