@@ -134,13 +134,15 @@ fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreErro
         // files must stay so that `prune` can list it again.
         let is_withdrawn = catalog.get(epoch).is_none() && !names.contains(&files.certificate);
         if is_withdrawn && !has_newer_file(store, catalog, epoch)? {
-            store.remove(&files.metadata)?;
             // A withdrawal also removes the epoch's list from the catalog. If the catalog still has
             // the list, then the list was published without a snapshot, and must stay.
             let is_list_in_catalog = catalog.invalid_blobs(epoch).is_some();
             if !is_list_in_catalog {
                 store.remove(&files.list)?;
             }
+            // The metadata goes last. After an interruption, `prune` would otherwise list the list
+            // without its snapshot, and no later run would withdraw it.
+            store.remove(&files.metadata)?;
         }
     }
     Ok(())
