@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::fs::{DirBuilder, File};
-use std::io::{self, BufReader, ErrorKind, Read as _};
+use std::io::{self, ErrorKind, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize as _, Serialize};
@@ -26,7 +27,12 @@ pub(crate) const STATE_FILE: &str = "status.json";
 /// The maximum size of the state file in bytes. One node needs less than 1 MiB.
 const MAX_FILE_SIZE: u64 = 64 << 20;
 
-pub(crate) struct StateDir(PathBuf);
+pub(crate) struct StateDir {
+    path: PathBuf,
+    /// The first file that could not be read, and the cause. The state is not saved after that,
+    /// because it would lose the entries in that file.
+    unreadable: OnceLock<(PathBuf, String)>,
+}
 
 impl StateDir {
     /// Chooses the directory: the `given` path, or else systemd's, the user's, or a fallback.
@@ -34,20 +40,20 @@ impl StateDir {
         let dir = given
             .or_else(|| directory_in_variable("STATE_DIRECTORY"))
             .or_else(user_state_dir);
-        match dir {
-            Some(dir) => Ok(Self(dir)),
-            None => fallback_state_dir().map(Self),
-        }
+        Ok(Self {
+            path: dir.map_or_else(fallback_state_dir, Ok)?,
+            unreadable: OnceLock::new(),
+        })
     }
 
     /// The path of a file in the state directory, which is created if necessary.
     pub(crate) fn file(&self, name: &str) -> Result<PathBuf> {
-        prepare(&self.0).map_err(|error| self.unwritable(error))?;
-        Ok(self.0.join(name))
+        prepare(&self.path).map_err(|error| self.unwritable(error))?;
+        Ok(self.path.join(name))
     }
 
     fn unwritable(&self, cause: io::Error) -> CliError {
-        let dir = &self.0;
+        let dir = &self.path;
         let is_denied = cause.kind() == ErrorKind::PermissionDenied;
         let mut error = CliError::scratch("write to the state directory", dir, cause);
 
@@ -82,6 +88,11 @@ impl StateDir {
         out: &mut Output,
     ) -> Result<()> {
         let mut entries = self.entries(name);
+        if let Some((path, cause)) = self.unreadable.get() {
+            let error = CliError::scratch("read", path, io::Error::other(cause.clone()));
+            return Err(error.advise("check the disk, and delete the file if this happens again"));
+        }
+
         // Drop the entries of nodes whose snapshot directories no longer exist.
         let is_gone = |dir: &Path| dir.is_absolute() && matches!(dir.try_exists(), Ok(false));
         entries.retain(|key, _| !is_gone(Path::new(key)));
@@ -123,10 +134,20 @@ impl StateDir {
     }
 
     fn entries(&self, name: &str) -> BTreeMap<String, Value> {
-        let Ok(file) = File::open(self.0.join(name)) else {
-            return BTreeMap::new();
-        };
-        serde_json::from_reader(BufReader::new(file.take(MAX_FILE_SIZE))).unwrap_or_default()
+        let path = self.path.join(name);
+        let mut json = Vec::new();
+        let read =
+            File::open(&path).and_then(|file| file.take(MAX_FILE_SIZE).read_to_end(&mut json));
+        // A file that this user may not read, such as one from a run as root, is replaced.
+        if let Err(error) = read
+            && !matches!(
+                error.kind(),
+                ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied
+            )
+        {
+            self.unreadable.get_or_init(|| (path, error.to_string()));
+        }
+        serde_json::from_slice(&json).unwrap_or_default()
     }
 }
 
