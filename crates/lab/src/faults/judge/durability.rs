@@ -20,7 +20,7 @@ pub(super) const COPY_FAILED: &str = "cannot keep the snapshot";
 pub(super) const CLEANUP_FAILED: &str = "the cleanup failed";
 
 impl Trial<'_> {
-    /// Requires that a successful command has synced each file that it has added, changed or removed.
+    /// Requires that a successful command has synced each added, changed or removed file.
     pub(super) fn judge_durability(&mut self) -> Result<()> {
         let has_warned = [COPY_FAILED, CLEANUP_FAILED]
             .iter()
@@ -77,7 +77,7 @@ impl Trial<'_> {
     /// Requires that the command does not succeed after the sync of an output has failed.
     pub(super) fn judge_failed_sync(&mut self) {
         let run = self.run;
-        // The node's writer makes up for a failure of the hook, and `status` writes its metrics twice.
+        // The node's writer makes up for a failed hook, and `status` writes its metrics twice.
         let writes_again = matches!(self.command.promise, Promise::Hook(_) | Promise::Verdict(_));
         if self.kind.kills() || writes_again || run.exit != Exit::Code(0) {
             return;

@@ -17,7 +17,7 @@ use crate::node::families::{METADATA, OTHERS, db_options};
 pub(super) struct ReplacedRows(BTreeMap<(String, Vec<u8>), Vec<u8>>);
 
 impl ReplacedRows {
-    /// Reads the database `db`. Fails if a flag `is_metadata_stored` claims metadata that is missing.
+    /// Reads the database `db`. Fails if a flag `is_metadata_stored` claims missing metadata.
     pub(super) fn read(worker: &Worker<'_>) -> Result<Self> {
         let path = worker.case_dir().join("db");
         let names = Db::list_cf(&db_options(), &path)?;
