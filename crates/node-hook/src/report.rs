@@ -256,7 +256,8 @@ pub(crate) fn cancelled_checkpoint(epoch: Epoch, error: &HookError) {
     match error {
         HookError::Abandoned => info!(
             %epoch,
-            "the checkpoint was discarded because the node stopped waiting, as it does at a shutdown"
+            "the checkpoint was discarded because the node stopped waiting, as it does at a \
+             shutdown"
         ),
         _ => warn!(
             %epoch, error = with_causes(error),
@@ -371,8 +372,8 @@ pub(crate) fn leftover_checkpoint(path: &Path) {
     warn!(
         path = %path.display(),
         "the snapshot hook is off, but this checkpoint is left, and takes up more disk space every \
-         day; remove it with `rm -r`, unless the database was rolled back to before this \
-         checkpoint and has not recovered yet"
+         day; remove it with `rm -r`; if you have restored an older backup of the database, \
+         first let the node recover, because the checkpoint may be the only copy of some slivers"
     );
 }
 

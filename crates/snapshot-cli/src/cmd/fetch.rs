@@ -187,7 +187,8 @@ fn prepare_output(args: &FetchArgs) -> Result<()> {
 
     check_output(output, Content::Snapshot, &[])?;
     require_resumable(output)?;
-    // A real download starts by creating its file. An existing file may be the wanted snapshot.
+    // Only a dry run needs this test, because a download creates its file first. An existing file
+    // is no obstacle, because it may be the wanted snapshot.
     if args.dry_run && !output.exists() {
         args.output.require_creatable(args.force.replace)?;
     }

@@ -245,8 +245,8 @@ pub(crate) fn run(args: &BenchArgs, out: &mut Output) -> Result<()> {
 fn note_event_cursor(db: &Path, resolved: &Resolved, out: &Output) {
     if resolved.header.event_cursor() == EventCursor::default() {
         out.note(
-            "the file digest includes no event cursor, so a file with a cursor has another one; \
-             the content digest is the same for both",
+            "the file digest includes no event cursor, so a file with a cursor has a different \
+             file digest; the content digest is the same for both",
         );
     } else if resolved.cursor_basis == Basis::Recorded {
         out.note(format_args!(

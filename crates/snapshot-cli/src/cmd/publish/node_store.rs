@@ -140,8 +140,8 @@ fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreErro
             if !is_list_in_catalog {
                 store.remove(&files.list)?;
             }
-            // The metadata goes last. After an interruption, `prune` would otherwise list the list
-            // without its snapshot, and no later run would withdraw it.
+            // The metadata goes last. After an interruption, `prune` would otherwise put the list
+            // back into the catalog without its snapshot, and no later run would withdraw it.
             store.remove(&files.metadata)?;
         }
     }

@@ -400,8 +400,8 @@ impl Previous {
     /// be passed more than once. Adds a warning for each column family that cannot be read
     /// completely.
     ///
-    /// If that is the case for `metadata`, `on_blob` gets the old flags, and the result is a reader
-    /// with which the caller must correct them.
+    /// If `metadata` is partly unreadable, `on_blob` gets the old flags, and the result is a
+    /// reader with which the caller must correct them.
     pub(in crate::restore) fn blobs(
         &self,
         warnings: &mut Vec<RestoreWarning>,

@@ -331,7 +331,7 @@ impl Target {
     /// `IDENTITY`, syncs even obsolete logs, lists the archived logs, and cuts the corrupt ones.
     fn check_access(&self, preflight: &mut Preflight) -> Result<(), OpenError> {
         let mut files = logs_in(&self.path).map_err(database::unreadable(&self.path))?;
-        // The slash excludes a regular file of that name.
+        // With the slash, a regular file named `archive` counts as absent.
         files.extend(["IDENTITY", "archive/"].map(|name| self.path.join(name)));
 
         let findings = &mut preflight.work_findings;

@@ -82,7 +82,7 @@ fn report_compares_a_database_only_with_snapshots_taken_at_its_event_cursor() {
 fn report_warns_if_a_database_is_at_a_different_event_than_all_given_snapshots() {
     let fleet = Fleet::new();
     let series = fleet.arguments(&[("old", State::Old, "sealed"), ("a", State::Right, FILE)]);
-    let warning = "compared only with snapshots of the same event";
+    let warning = "votes only with snapshots of the same event";
 
     let late = fleet.add("late", State::Late, "db");
     let printed = fleet.printed(REPORT, &format!("{series} {late}"), 1);
