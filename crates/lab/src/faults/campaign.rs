@@ -150,7 +150,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     let dir = tempfile::TempDir::with_prefix_in("faults-", root)?;
     let mut commands = select_commands(options)?;
     let fixtures = Fixtures::make(dir.path().join("fixtures"), &mut commands)?;
-    let new_worker = |name: &str| Worker::new(&fixtures, dir.path().join(name));
+    let new_worker = |name: &str| Worker::new(&fixtures, &dir.path().join(name));
 
     let mut tally = Tally::new();
     let cases = select_cases(options, &commands, &new_worker("alone")?, &mut tally)?;

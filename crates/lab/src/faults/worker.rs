@@ -29,8 +29,8 @@ pub(crate) struct Worker<'a> {
 }
 
 impl<'a> Worker<'a> {
-    pub(crate) fn new(fixtures: &'a Fixtures, dir: PathBuf) -> Result<Self> {
-        fs::create_dir_all(&dir)?;
+    pub(crate) fn new(fixtures: &'a Fixtures, dir: &Path) -> Result<Self> {
+        fs::create_dir_all(dir)?;
         let dir = dir.canonicalize()?;
         Ok(Self { fixtures, dir })
     }

@@ -50,7 +50,7 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     let root = options.dir.clone().unwrap_or_else(simulation::default_root);
     let dir = tempfile::TempDir::with_prefix_in("sequences-", root)?;
     let fixtures = Fixtures::make(dir.path().join("fixtures"), &mut [])?;
-    let worker = |thread: usize| Worker::new(&fixtures, dir.path().join(thread.to_string()));
+    let worker = |thread: usize| Worker::new(&fixtures, &dir.path().join(thread.to_string()));
     let setup = Setup::measure(&worker(0)?)?;
 
     let threads = if options.verbose {
