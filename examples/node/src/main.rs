@@ -21,11 +21,13 @@ pub mod rocks {
     pub use crate::node::RocksDB;
 }
 
+use std::fs;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use self::blob_info_snapshot_writer::{
-    publish_snapshot_after_epoch_change, serialize_snapshot_at_epoch_boundary, write_snapshot_file,
+    encode, publish_snapshot_after_epoch_change, serialize_snapshot_at_epoch_boundary,
+    snapshot_file_path, write_snapshot_file,
 };
 use self::node::{
     BlobInfoSnapshotWriterConfig, EventStreamCursor, NodeMetricSet, Registry, Result, RocksDB,
@@ -191,6 +193,45 @@ async fn run(storage_path: &Path, db: RocksDB, way: Way) -> Result<Vec<(u32, u64
     Ok(votes)
 }
 
+/// One run of the node, which handles the boundary of `epoch`. It prints its log, the number of
+/// metrics that the hook has added, and its threads.
+#[cfg(all(target_os = "linux", not(msim)))]
+async fn run_one_epoch(config_path: &str, epoch: u8) -> Result<()> {
+    tracing_subscriber::fmt().init();
+    let config: StorageNodeConfig = serde_yaml::from_str(&fs::read_to_string(config_path)?)?;
+    let storage = Storage::new(RocksDB::open_optimistic(&config.storage_path)?);
+    let registry = Registry::default();
+    let node = StorageNode::new(&config, storage, &registry)?;
+    let hook = node.inner.snapshot_hook.as_ref().ok_or("no hook")?;
+    hook.idle().await;
+
+    let known_variant = 0;
+    node.inner.storage.handle_event(epoch, known_variant)?;
+    node.inner.storage.resolve_operands()?;
+    let cursor = EventStreamCursor::at_start_of(epoch);
+    let epoch = u32::from(epoch);
+    node.wait_in_handler(epoch, cursor).await;
+    hook.idle().await;
+
+    // With every setting, the node must have the bytes of its own writer.
+    let file = fs::read(snapshot_file_path(&config.storage_path, epoch))?;
+    assert_eq!(file, encode(&node.inner, epoch, cursor)?);
+
+    let without_hook = Registry::default();
+    NodeMetricSet::new(&without_hook)?;
+    let added_metrics = registry.0.gather().len() - without_hook.0.gather().len();
+    println!("added metrics: {added_metrics}");
+    for thread in fs::read_dir("/proc/self/task")? {
+        // A thread may have ended since it was listed.
+        if let Ok(name) = fs::read_to_string(thread?.path().join("comm")) {
+            print!("thread {name}");
+        }
+    }
+
+    node.shut_down().await;
+    Ok(())
+}
+
 #[tokio::main]
 async fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -201,7 +242,7 @@ async fn main() -> Result<()> {
         ["switch", blob_snapshot] => switch::test(blob_snapshot),
         // The test of the switch starts each of its nodes with these arguments.
         #[cfg(all(target_os = "linux", not(msim)))]
-        ["node", config, epoch] => switch::run_node(config, epoch.parse()?).await,
+        ["node", config, epoch] => run_one_epoch(config, epoch.parse()?).await,
         _ => Err("usage: example-node [switch BLOB_SNAPSHOT]".into()),
     }
 }

@@ -7,11 +7,7 @@ use std::{env, fs};
 
 use tempfile::TempDir;
 
-use crate::StorageNode;
-use crate::blob_info_snapshot_writer::{encode, snapshot_file_path};
-use crate::node::{
-    EventStreamCursor, NodeMetricSet, Registry, Result, RocksDB, Storage, StorageNodeConfig,
-};
+use crate::node::Result;
 
 /// What a configuration must lead to.
 #[derive(Clone, Copy, PartialEq)]
@@ -188,42 +184,4 @@ fn output_of(command: &mut Command) -> Result<String> {
     let output = command.output()?;
     assert!(output.status.success(), "{command:?}: {output:?}");
     Ok(String::from_utf8(output.stdout)?)
-}
-
-/// One run of the node, which handles the boundary of `epoch`. It prints its log, the number of
-/// metrics that the hook has added, and its threads.
-pub(super) async fn run_node(config_path: &str, epoch: u8) -> Result<()> {
-    tracing_subscriber::fmt().init();
-    let config: StorageNodeConfig = serde_yaml::from_str(&fs::read_to_string(config_path)?)?;
-    let storage = Storage::new(RocksDB::open_optimistic(&config.storage_path)?);
-    let registry = Registry::default();
-    let node = StorageNode::new(&config, storage, &registry)?;
-    let hook = node.inner.snapshot_hook.as_ref().ok_or("no hook")?;
-    hook.idle().await;
-
-    let known_variant = 0;
-    node.inner.storage.handle_event(epoch, known_variant)?;
-    node.inner.storage.resolve_operands()?;
-    let cursor = EventStreamCursor::at_start_of(epoch);
-    let epoch = u32::from(epoch);
-    node.wait_in_handler(epoch, cursor).await;
-    hook.idle().await;
-
-    // With every setting, the node must have the bytes of its own writer.
-    let file = fs::read(snapshot_file_path(&config.storage_path, epoch))?;
-    assert_eq!(file, encode(&node.inner, epoch, cursor)?);
-
-    let without_hook = Registry::default();
-    NodeMetricSet::new(&without_hook)?;
-    let added_metrics = registry.0.gather().len() - without_hook.0.gather().len();
-    println!("added metrics: {added_metrics}");
-    for thread in fs::read_dir("/proc/self/task")? {
-        // A thread may have ended since it was listed.
-        if let Ok(name) = fs::read_to_string(thread?.path().join("comm")) {
-            print!("thread {name}");
-        }
-    }
-
-    node.shut_down().await;
-    Ok(())
 }
