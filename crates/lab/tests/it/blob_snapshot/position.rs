@@ -608,7 +608,7 @@ fn report_finds_a_lost_row_even_if_another_input_has_no_epoch() {
 }
 
 #[test]
-fn report_compares_a_file_without_an_epoch_only_if_its_event_cursor_matches() {
+fn report_blames_a_file_without_an_epoch_only_if_its_event_cursor_matches() {
     const EVENT: &str =
         "--event-tx-digest LbUiWL3xVV8hTFYBVdbTNrpDo41NKS6o3LHHuDzjfcY --event-seq 1";
     let nodes = Nodes::new();
@@ -627,7 +627,10 @@ fn report_compares_a_file_without_an_epoch_only_if_its_event_cursor_matches() {
     assert_has(&nodes.run(report, 1).0, "the rows differ");
 
     create("wrong -o undated.bin", 184);
-    assert_has(&nodes.run(report, 0).0, "is not compared");
+    assert_has(
+        &nodes.run(report, 0).0,
+        "its rows differ from those of dated.bin",
+    );
 }
 
 #[test]
