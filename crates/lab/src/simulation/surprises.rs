@@ -1,7 +1,7 @@
 //! Draws the *surprises* of a node with the guide's set-up: stalls of the hook's worker, work that
 //! overlaps the node's writer, and changes of the hook's switch.
 //!
-//! They depend on the node's mode and restarts, so they are drawn while the node runs.
+//! These events depend on the node's mode and restarts, so they are drawn while the node runs.
 
 use node_hook::{Mode, Step};
 use rand::Rng;

@@ -61,7 +61,7 @@ impl<'a> Trial<'a> {
             .filter(|path| record_kind(path) == Some("MARKS_MISSING"));
         self.report_each(records, "exists, although the list is complete");
         self.require(self.baseline.digest == network.digest, || {
-            "the rows or marks are not those of a healthy node".into()
+            "the rows or marks differ from a healthy node's".into()
         });
     }
 

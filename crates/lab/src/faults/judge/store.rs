@@ -19,7 +19,7 @@ use crate::faults::worker::Tree;
 const STORE: &str = "store";
 const CATALOG: &str = "store/catalog.json";
 
-/// What a peer gets from a store for one epoch.
+/// The files that a store serves to a peer for one epoch.
 #[derive(PartialEq)]
 struct Offer<'a> {
     /// The catalog's entry, and the contents of the snapshot and of its metadata.

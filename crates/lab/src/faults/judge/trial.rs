@@ -116,7 +116,7 @@ impl Trial<'_> {
         judge_rerun: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
         let mut hasher = DefaultHasher::new();
-        // What follows a kill can differ from what follows an error.
+        // The recovery after a kill can differ from the recovery after an error.
         (now, self.kind.kills()).hash(&mut hasher);
         let hash = hasher.finish();
         let recovered = &self.baseline.recovered_trees;
