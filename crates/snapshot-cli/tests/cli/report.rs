@@ -736,8 +736,8 @@ fn report_and_digest_say_whether_the_rows_of_a_file_without_an_epoch_differ() {
     let dir = with_fixture();
     let dir = dir.path();
     fs::write(dir.join("next.bin"), later(12, |_, row| Some(*row))).expect("written");
-    let equal = "rows are equal to those of sealed.bin";
-    let differ = "rows differ from those of sealed.bin";
+    let equal = "rows are equal to the rows of sealed.bin";
+    let differ = "rows differ from the rows of sealed.bin";
 
     for (dropped_row, expected, unexpected) in
         [(None, equal, "rows differ"), (Some(3), differ, equal)]
@@ -800,7 +800,7 @@ fn report_says_whether_the_rows_of_a_database_between_several_epochs_differ() {
 
     let warnings = report(dir, &["db", "12.bin", "13.bin"]).exits(0).stderr;
     assert!(
-        warnings.contains("rows differ from those of 12.bin"),
+        warnings.contains("rows differ from the rows of 12.bin"),
         "{warnings}"
     );
 }

@@ -629,7 +629,7 @@ fn report_blames_a_file_without_an_epoch_only_if_its_event_cursor_matches() {
     create("wrong -o undated.bin", 184);
     assert_has(
         &nodes.run(report, 0).0,
-        "its rows differ from those of dated.bin",
+        "its rows differ from the rows of dated.bin",
     );
 }
 

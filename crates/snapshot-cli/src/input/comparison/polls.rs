@@ -163,18 +163,21 @@ impl Polls {
             .filter(|input| epoch_of(input).is_some_and(|epoch| epoch != PLACEHOLDER_EPOCH))
             .partition(|input| has_same_rows(undated, *input));
         if equal.is_empty() {
-            return format!("its rows differ from those of {}", self.names(&different));
+            return format!(
+                "its rows differ from the rows of {}",
+                self.names(&different)
+            );
         }
 
         let mut text = format!(
-            "its rows are equal to those of {} in all common tables",
+            "its rows are equal to the rows of {} in all common tables",
             self.names(&equal)
         );
         // The rows of other epochs are expected to differ.
         different.retain(|input| equal.iter().any(|other| epoch_of(other) == epoch_of(input)));
         if !different.is_empty() {
             text += &format!(
-                ", but its rows differ from those of {}",
+                ", but its rows differ from the rows of {}",
                 self.names(&different)
             );
         }
