@@ -145,7 +145,11 @@ pub(super) fn no_winner(
         // A value that looks like a content digest may be a file's SHA-256. That hash differs even
         // for the same rows, if the file is compressed or has another framing.
         if matches!(line.id, SnapshotId::Content(_)) {
-            return format!("{advice}; {MAY_BE_SHA256}");
+            let version = record.version.number();
+            return format!(
+                "{advice}; a content digest matches only in the node's format version, which is \
+                 {version}; {MAY_BE_SHA256}"
+            );
         }
         return advice.to_owned();
     }

@@ -313,3 +313,14 @@ fn status_rejects_a_reference_file_if_it_is_unclear_whether_a_digest_is_old_or_n
     node.write("reference", format!("11 {earlier} until epoch 12"));
     node.is("pending", REFERENCE);
 }
+
+#[test]
+fn status_names_the_format_version_if_a_content_digest_in_the_reference_differs() {
+    let node = Node::new();
+    node.write("v2.bin", crate::support::fixture_bytes("counted-v2.bin"));
+    node.write("reference", format!("11 {}", node.content("v2.bin")));
+
+    let outcome = node.status(REFERENCE).exits(1);
+    let printed = outcome.text() + &outcome.stderr;
+    assert!(printed.contains("format version, which is 1"), "{printed}");
+}
