@@ -19,6 +19,9 @@ pub(super) const COPY_FAILED: &str = "cannot keep the snapshot";
 /// The warning of a restore that is complete, but has left its working directory.
 pub(super) const CLEANUP_FAILED: &str = "the cleanup failed";
 
+/// The warning of a `status` that has saved its digests, but not its comparison of the rows.
+const COMPARISON_NOT_SAVED: &str = "cannot save the comparison";
+
 impl Trial<'_> {
     /// Requires that a successful command has synced each added, changed or removed file.
     pub(super) fn judge_durability(&mut self) -> Result<()> {
@@ -33,11 +36,15 @@ impl Trial<'_> {
             return Ok(());
         }
 
-        let (before, after) = (&self.baseline.before, &self.baseline.after);
+        let before = &self.baseline.before;
+        let after = &self.baseline.after;
         let now = self.worker.tree()?;
         // A temporary file that the fault has left need not be durable.
         let is_result = |path: &&Path| before.is_file(path) || after.entries.contains_key(*path);
         for path in before.differences(&now).filter(is_result) {
+            if path.ends_with("status.json") && self.run.stderr.contains(COMPARISON_NOT_SAVED) {
+                continue;
+            }
             self.require_durable(path, self.run.operations.len());
         }
         Ok(())

@@ -22,8 +22,8 @@ use crate::cmd::status::verdict::{Difference, Status, Verdict};
 use crate::cmd::status::wording;
 use crate::input::WHERE_PEERS_ARE_ADDED;
 use crate::output::{
-    BlankLine, Commands, DiffLine, Emphasized, Escaped, Output, Tone, counted, stdout_is_terminal,
-    write_prose,
+    BlankLine, Commands, DiffLine, Emphasized, Escaped, Output, Tone, counted, one_line,
+    stdout_is_terminal, write_prose,
 };
 use crate::recovery::plan::ChainView;
 
@@ -105,9 +105,16 @@ impl Explanation {
         {
             let failure = other.diff(&mut check.node, DOWNLOAD_TIMEOUT, out);
             check.failed_downloads.extend(failure);
-            // Save the comparison for later runs. If saving is impossible, that was already
-            // reported with the verdict.
-            let _ = check.node.save(out);
+
+            // If the state could not be saved before, that is reported with the verdict.
+            if let Err(error) = check.node.save(out)
+                && !check.facts.is_state_lost
+            {
+                let cause = one_line(&error);
+                out.warn(format_args!(
+                    "cannot save the comparison for later runs: {cause}"
+                ));
+            }
         }
 
         let record = &check.node.saved[&epoch].record;
