@@ -70,6 +70,25 @@ pub fn is_lasting(error: &io::Error) -> bool {
     )
 }
 
+/// Whether `error` is a failure of the disk or the system, such as EIO, which says nothing about
+/// the file. Other errors show that the file is absent, inaccessible or unusable.
+#[doc(hidden)]
+#[must_use]
+pub fn is_io_failure(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidData, InvalidFilename, InvalidInput, IsADirectory};
+
+    let is_unusable = matches!(
+        error.kind(),
+        InvalidData | InvalidFilename | InvalidInput | IsADirectory
+    );
+    // `LOOP` is a broken symlink, and NFS reports a removed file as `STALE`.
+    let is_gone = matches!(
+        Errno::from_io_error(error),
+        Some(Errno::LOOP | Errno::STALE)
+    );
+    !is_lasting(error) && !is_unusable && !is_gone
+}
+
 /// Makes the entries of the directory `path` durable, if its file system can sync directories.
 ///
 /// # Errors

@@ -7,6 +7,8 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use snapshot_file::filesystem;
+
 /// Converts an error that means "no such file" to `None`. Any other error is returned, because the
 /// file may exist and must not be treated as missing.
 pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
@@ -24,6 +26,15 @@ pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 /// Whether anything exists at `path`, even if it is a dangling symlink.
 pub(crate) fn exists(path: &Path) -> io::Result<bool> {
     Ok(if_exists(fs::symlink_metadata(path))?.is_some())
+}
+
+/// Whether this process may create files in `dir`. Fails if an I/O error leaves that unknown.
+pub(crate) fn may_write_in(dir: &Path) -> io::Result<bool> {
+    match filesystem::require_writable_dir(dir) {
+        Ok(()) => Ok(true),
+        Err(error) if filesystem::is_io_failure(&error) => Err(error),
+        Err(_) => Ok(false),
+    }
 }
 
 /// Returns an unused name for a backup of `path`: `<path>.before-restore`, or else

@@ -55,8 +55,12 @@ pub fn lacks_marks(db: &Path) -> bool {
     read_lacks_marks(db).unwrap_or(true)
 }
 
-/// Like [`lacks_marks`], but fails if the record cannot be read.
-pub(crate) fn read_lacks_marks(db: &Path) -> io::Result<bool> {
+/// Like [`lacks_marks`], but fails instead of guessing.
+///
+/// # Errors
+///
+/// If the record of the restore cannot be read.
+pub fn read_lacks_marks(db: &Path) -> io::Result<bool> {
     if let Some(record) = last_restore(db)? {
         return Ok(record.lacks_marks);
     }
@@ -66,7 +70,8 @@ pub(crate) fn read_lacks_marks(db: &Path) -> io::Result<bool> {
     if has_file_with_prefix(db, MARKS_MISSING)? {
         return exists(&marker_path(db, &read_live_manifest(db)?));
     }
-    if rocksdb_logs::is_checkpoint(db) {
+    // `is_checkpoint` also returns `false` after an I/O error. No checkpoint has `IDENTITY`.
+    if rocksdb_logs::is_checkpoint(db) || !exists(&db.join("IDENTITY"))? {
         return checkpoint_lacks_marks(db);
     }
     Ok(false)

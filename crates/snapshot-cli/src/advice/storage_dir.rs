@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use snapshot_file::RestoreRecord;
+use snapshot_file::filesystem::is_io_failure;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contents {
@@ -65,7 +66,13 @@ impl Contents {
 
 /// Whether RocksDB would take `dir` for an existing database, which may be corrupt.
 pub(crate) fn has_database(dir: &Path) -> bool {
-    dir.join("CURRENT").is_file()
+    match fs::metadata(dir.join("CURRENT")) {
+        Ok(current) => current.is_file(),
+        Err(error) if is_io_failure(&error) => {
+            names_in(dir).is_ok_and(|names| names.iter().any(|name| name == "CURRENT"))
+        }
+        Err(_) => false,
+    }
 }
 
 /// Whether `dir` has a manifest, or cannot be examined. A dangling symlink does not count as a

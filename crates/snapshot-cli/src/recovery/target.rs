@@ -87,7 +87,9 @@ pub(super) fn require_space(db: &Path, needed: u64) -> Result<(), RestoreError> 
 /// is not an error, because only the downloaded snapshot shows whether any are stale.
 pub(super) fn unwritable_snapshots(preflight: &Preflight) -> Option<Warning> {
     let snapshots_dir = preflight.target.join(SNAPSHOTS);
-    if !snapshots_dir.is_dir() || filesystem::require_writable_dir(&snapshots_dir).is_ok() {
+    let error = filesystem::require_writable_dir(&snapshots_dir).err()?;
+    // The restore itself reports an I/O error, if it needs the directory.
+    if !snapshots_dir.is_dir() || filesystem::is_io_failure(&error) {
         return None;
     }
 

@@ -22,6 +22,8 @@ mod pasted;
 #[cfg(feature = "database")]
 mod procedure;
 #[cfg(feature = "database")]
+mod read_errors;
+#[cfg(feature = "database")]
 mod real_causes;
 #[cfg(feature = "database")]
 mod resolution;

@@ -104,6 +104,8 @@ pub use self::target_lock::TargetLock;
 pub use self::verified::Verified;
 pub use self::workdir::old_database::kept;
 use self::workdir::{legacy, staging};
+#[doc(hidden)]
+pub use crate::origin::read_lacks_marks;
 pub use crate::origin::{lacks_marks, last_restore};
 
 /// Restores a snapshot to the database directory `target`. `files` is one file or pipe, or all

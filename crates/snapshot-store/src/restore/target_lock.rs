@@ -15,7 +15,7 @@ use snapshot_file::{filesystem, os, publish};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use crate::database::OpenError;
-use crate::files::exists;
+use crate::files::{exists, if_exists};
 
 const LOCK: &str = "LOCK";
 
@@ -201,21 +201,20 @@ fn make_directory(target: &Path) -> io::Result<()> {
 /// New files in `target` get the owner of the database there or, for a new database, the owner
 /// of its directory.
 fn owner_of_new_files(target: &Path) -> io::Result<Owner> {
-    if let Ok(current) = fs::metadata(target.join("CURRENT")) {
+    if let Some(current) = if_exists(fs::metadata(target.join("CURRENT")))? {
         return Ok(Owner::of(&current));
     }
-    let dir = fs::metadata(target_or_parent(target))?;
+    let dir = fs::metadata(target_or_parent(target)?)?;
     let is_for_dir = false;
     Ok(Owner::of_parent(&dir, is_for_dir))
 }
 
 /// The directory in which a restore makes its first file or directory: `target` if that exists,
 /// otherwise its parent.
-fn target_or_parent(target: &Path) -> &Path {
-    if target.is_dir() {
-        target
-    } else {
-        filesystem::parent(target)
+fn target_or_parent(target: &Path) -> io::Result<&Path> {
+    match if_exists(fs::metadata(target))? {
+        Some(metadata) if metadata.is_dir() => Ok(target),
+        _ => Ok(filesystem::parent(target)),
     }
 }
 
@@ -227,7 +226,7 @@ pub(super) fn may_give_owner(target: &Path, lock: Option<&TargetLock>) -> bool {
             Some(lock) => lock.owner,
             None => owner_of_new_files(target)?,
         };
-        owner.give_if_permitted(&publish::unnamed_file(target_or_parent(target))?)
+        owner.give_if_permitted(&publish::unnamed_file(target_or_parent(target)?)?)
     };
     // If no file can be created, the examination of the target reports that problem.
     try_giving_owner().unwrap_or(true)

@@ -54,7 +54,11 @@ impl Run {
         let previous = target.previous.as_ref();
 
         // Only a repair corrects the flags `is_metadata_stored`.
-        let to_repair = previous.filter(|_| target.options.replace_tables);
+        let to_repair = if target.options.replace_tables {
+            previous
+        } else {
+            None
+        };
         let warnings = &mut preflight.warnings;
 
         // A repeated restore finds the right rows, marks, header and flags in the target. It writes
@@ -194,18 +198,21 @@ impl Verified {
 
     /// Returns the record that documents this restore in the target, with the current time. Returns
     /// `None` if the snapshot's content digest was not computed.
-    pub(super) fn record(&self) -> Option<RestoreRecord> {
+    pub(super) fn record(&self) -> Result<Option<RestoreRecord>, RestoreError> {
+        let Some(content_digest) = self.snapshot.content else {
+            return Ok(None);
+        };
         let preflight = &self.run.preflight;
         let epoch = self.snapshot.header.epoch();
-        let keeps_snapshot = renames::keeps_snapshot(&preflight.target, epoch, &preflight.warnings);
+        let keeps_snapshot =
+            renames::keeps_snapshot(&preflight.target, epoch, &preflight.warnings)?;
 
-        let content_digest = self.snapshot.content?;
         let mut record = RestoreRecord::now(epoch, content_digest, self.run.chain_epoch);
         record.digest = Some(self.snapshot.digest);
         record.format_version = Some(self.snapshot.version.number());
         record.lacks_marks = self.lacks_marks();
         record.awaits_snapshot = !keeps_snapshot;
-        Some(record)
+        Ok(Some(record))
     }
 
     /// Copies the record to a place that survives the node's own backup and restore.

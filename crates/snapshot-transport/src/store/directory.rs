@@ -15,7 +15,7 @@ use std::{fmt, thread};
 use bytes::Bytes;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use snapshot_file::Progress;
-use snapshot_file::filesystem::{create_dirs, parent, sync_dir};
+use snapshot_file::filesystem::{create_dirs, is_io_failure, parent, sync_dir};
 use snapshot_file::publish::{AtomicFile, PublishError, Replace};
 use snapshot_file::space::{self, SpaceError};
 use snapshot_format::Epoch;
@@ -295,8 +295,7 @@ impl Store for DirectoryStore<'_> {
         for epoch in epochs.iter().filter(|name| name.parse::<Epoch>().is_ok()) {
             for name in self.names_in_epoch(epoch)? {
                 let name = format!("{epoch}/{name}");
-                // A file that was removed meanwhile counts as empty.
-                let length = fs::metadata(self.root.join(&name)).map_or(0, |file| file.len());
+                let length = self.with_context("read", &name, length_of(&self.root.join(&name)))?;
                 files.push((name, length));
             }
         }
@@ -375,6 +374,15 @@ fn file_names(directory: &Path) -> io::Result<Vec<String>> {
         }
     }
     Ok(names)
+}
+
+/// The length of a listed file. A file that was removed meanwhile counts as empty.
+fn length_of(path: &Path) -> io::Result<u64> {
+    match fs::metadata(path) {
+        Ok(file) => Ok(file.len()),
+        Err(error) if is_io_failure(&error) => Err(error),
+        Err(_) => Ok(0),
+    }
 }
 
 /// Turns the error for a missing file into `None`. That includes `NotADirectory`, which occurs if a

@@ -1,9 +1,10 @@
 //! The list of invalid blobs that `publish FILE` sends with a snapshot of format version 1, and the
 //! advice on how to create that list.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 
-use snapshot_file::filesystem::{parent, require_writable_dir};
+use snapshot_file::filesystem::{is_io_failure, parent, require_writable_dir};
 use snapshot_file::naming::invalid_blobs_path;
 use snapshot_format::{Epoch, InvalidBlobs};
 use snapshot_trust::InvalidBlobsCertificate;
@@ -66,7 +67,12 @@ fn find_next_to_snapshot(args: &PublishArgs) -> Option<PathBuf> {
         return None;
     };
     let list = invalid_blobs_path(snapshot);
-    list.exists().then_some(list)
+    match fs::metadata(&list) {
+        Ok(_) => Some(list),
+        // The list may exist. Reading it reports the cause if the error repeats.
+        Err(error) if is_io_failure(&error) => Some(list),
+        Err(_) => None,
+    }
 }
 
 /// How the operator can create the list for the snapshot that is being published.

@@ -13,6 +13,7 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
 
 use super::plan::{Holdings, SnapshotFile, Writer};
+use crate::advice::hint::advice_on_access;
 use crate::advice::procedure::Procedure;
 use crate::advice::storage_dir::Contents;
 use crate::args::SNAPSHOTS;
@@ -24,29 +25,45 @@ use crate::peers::NodeId;
 /// Reads the holdings of the node with the database `db`. `names` identify the node, and come from
 /// its configuration.
 pub(super) fn holdings(db: &Path, names: &NodeNames) -> Result<Holdings> {
-    let mut id = NodeId::new(names, host_id(db));
-    if let Some(identity) = database_identity(db) {
-        id = id.with_database(&identity);
-    }
+    let identity = database_identity(db);
     let written = newest_written_by_node(db)?;
     let restored = restore_record(db)?;
     // The database may be moved away while the files above are read, which would look as if it had
     // never been restored. So check last that it is still there.
     require_database(db)?;
+
+    let mut id = NodeId::new(names, host_id(db));
+    if let Some(identity) = identity? {
+        id = id.with_database(&identity);
+    }
     Ok(Holdings::new(id, restored, written, saved_by_restore(db)))
 }
 
 /// The random ID that RocksDB has given to the database `db`. The ID stays the same if the database
 /// is repaired, or if a repair is undone. A new database, or one from a backup, gets another ID.
-fn database_identity(db: &Path) -> Option<String> {
-    // The ID only helps to tell an undone repair from a lost database. `publish` also works without
-    // it, so a failure is ignored.
-    let text = fs::read_to_string(db.join("IDENTITY")).ok()?;
+///
+/// The ID tells an undone repair from a lost database, and so decides which snapshots are
+/// withdrawn. A database may lack a valid ID, but an unreadable ID is an error.
+fn database_identity(db: &Path) -> Result<Option<String>> {
+    use io::ErrorKind::{InvalidData, NotFound};
+
+    let path = db.join("IDENTITY");
+    let text = match fs::read_to_string(&path) {
+        Ok(text) => text,
+        Err(error) if matches!(error.kind(), NotFound | InvalidData) => return Ok(None),
+        Err(error) => {
+            let advice = advice_on_access(&path, error.kind());
+            return Err(CliError::new(FailureKind::Database, error)
+                .context(format_args!("cannot read {}", path.display()))
+                .advise(advice));
+        }
+    };
+
     let identity = text.trim();
     if identity.is_empty() {
-        return None;
+        return Ok(None);
     }
-    Some(identity.to_owned())
+    Ok(Some(identity.to_owned()))
 }
 
 /// Fails if `db` has no database. Without the database and its record of the last restore, it is

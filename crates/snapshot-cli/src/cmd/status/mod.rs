@@ -54,7 +54,7 @@ use crate::advice::hint::Advice;
 use crate::error::{CliError, Exit, FailureKind, Result};
 use crate::input::ADVICE_IF_CONTAINER;
 use crate::interrupt::{cancellable_progress, causing_signal};
-use crate::output::{Output, require_outside_database};
+use crate::output::{Output, one_line, require_outside_database};
 
 pub(crate) fn run(mut args: StatusArgs, out: &mut Output) -> Result<()> {
     if args.as_watch {
@@ -115,8 +115,12 @@ fn report_with_node(
         out.warn(report.absent.sentence_without_them(warning));
     }
     let may_read_database = !check.node.database.is_access_denied;
-    if may_read_database && database::lacks_marks(&check.node.db) {
-        explain::warn_of_missing_list(check, verdict, out);
+    if may_read_database {
+        match database::lacks_marks(&check.node.db) {
+            Ok(true) => explain::warn_of_missing_list(check, verdict, out),
+            Ok(false) => {}
+            Err(error) => out.warn_with_hint(&one_line(&error), &error),
+        }
     }
     report.print(out)?;
 

@@ -9,6 +9,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{self, Path, PathBuf};
 
 use rustix::process::geteuid;
+use snapshot_file::filesystem::is_io_failure;
 use snapshot_transport::Location;
 use snapshot_trust::plain_text;
 
@@ -76,7 +77,7 @@ impl PeersFile {
         // identifies a peer across runs by its path, which must therefore not depend on the working
         // directory.
         let path = config
-            .filter(|config| config.is_file())
+            .filter(|config| may_be_regular_file(config))
             .and_then(|config| path::absolute(config.with_file_name(NAME)).ok());
         Self {
             path,
@@ -150,6 +151,14 @@ impl PeersFile {
             "list other operators' stores in {place}, or pass --peer (only the timer reads \
              /etc/blob-snapshot/status.env)"
         )
+    }
+}
+
+/// A configuration in a pipe has no peers file. After an I/O error, this assumes a regular file.
+fn may_be_regular_file(config: &Path) -> bool {
+    match fs::metadata(config) {
+        Ok(metadata) => metadata.is_file(),
+        Err(error) => is_io_failure(&error),
     }
 }
 

@@ -6,8 +6,8 @@ use std::path::Path;
 use node_tables::NodeStatus;
 use snapshot_file::position::{Boundary, Position};
 use snapshot_format::{Epoch, InvalidBlobs};
-use snapshot_store::restore::lacks_marks;
-use snapshot_store::{Database, all_invalid_blobs};
+use snapshot_store::restore::read_lacks_marks;
+use snapshot_store::{Database, InvalidBlobsScanError, all_invalid_blobs};
 
 use super::database::NodeDatabase;
 use crate::advice::procedure::Procedure;
@@ -55,7 +55,7 @@ impl Incompleteness {
         {
             return Ok(Some(Self::IncompleteHistory));
         }
-        if lacks_marks(database.path()) {
+        if lacks_marks(database.path())? {
             return Ok(Some(Self::RestoredWithoutList));
         }
         if let Some(NodeStatus::RecoveryCatchUp) = status {
@@ -76,6 +76,14 @@ impl Display for Incompleteness {
             Self::CatchingUp => "has not caught up after a restore or an outage",
         })
     }
+}
+
+/// Whether the database in `db` was restored without a complete list of invalid blobs.
+pub(crate) fn lacks_marks(db: &Path) -> Result<bool> {
+    read_lacks_marks(db).map_err(|source| {
+        let path = db.to_owned();
+        InvalidBlobsScanError::Origin { path, source }.into()
+    })
 }
 
 /// Lists every blob that was declared invalid before `epoch`.

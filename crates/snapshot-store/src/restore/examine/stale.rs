@@ -15,14 +15,12 @@ use std::path::Path;
 
 use node_tables::StoredEventCursor;
 use snapshot_file::naming::{ArtifactKind, ArtifactName, invalid_blobs_path};
-use snapshot_file::{
-    Hashing, Progress, RestoreRecord, SnapshotSummary, decode_file_versioned, filesystem,
-};
+use snapshot_file::{Hashing, Progress, RestoreRecord, SnapshotSummary, decode_file_versioned};
 use snapshot_format::{Epoch, InvalidBlobs, Versioned};
 
 use super::preflight::Preflight;
 use super::target::Target;
-use crate::files::{if_exists, name_before_restore};
+use crate::files::{if_exists, may_write_in, name_before_restore};
 use crate::origin::{DIRECTORY, last_restore};
 use crate::restore::error::{Obstacle, RestoreError, cannot};
 use crate::restore::report::{COMPARING_FILE, RestoreWarning};
@@ -63,7 +61,7 @@ pub(in crate::restore) fn find(
         }
     }
 
-    if !stale.is_empty() && filesystem::require_writable_dir(&dir).is_err() {
+    if !stale.is_empty() && !may_write_in(&dir).map_err(&unreadable)? {
         preflight.findings.push(Obstacle::NoPermission.at(&dir));
     }
     stale.sort();

@@ -526,6 +526,7 @@ fn find_write_obstacle(target: &Path) -> Result<Option<Finding>, RestoreError> {
     if let Err(error) = filesystem::require_writable_dir(dir) {
         let obstacle = match error.kind() {
             io::ErrorKind::ReadOnlyFilesystem => Obstacle::ReadOnly,
+            _ if filesystem::is_io_failure(&error) => return Err(cannot("read", dir)(error)),
             _ => Obstacle::NoPermission,
         };
         return Ok(Some(obstacle.at(dir)));

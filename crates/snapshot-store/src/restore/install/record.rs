@@ -14,7 +14,7 @@ use snapshot_file::publish::{AtomicFile, Replace};
 use snapshot_file::{RestoreRecord, filesystem};
 
 use crate::database::OpenError;
-use crate::files::if_exists;
+use crate::files::{if_exists, may_write_in};
 use crate::origin::{DIRECTORY, copy_name, marker_path};
 use crate::restore::error::{RestoreError, cannot};
 use crate::restore::target_lock::TargetLock;
@@ -47,7 +47,7 @@ pub(in crate::restore) fn preserve(lock: &TargetLock) -> Result<(), RestoreError
     let dir = db.join(DIRECTORY);
     // Tables that have all marks are complete without the copy. In that case, a directory that is
     // not writable is no reason to fail.
-    if !record.lacks_marks && dir.exists() && filesystem::require_writable_dir(&dir).is_err() {
+    if !record.lacks_marks && dir.exists() && !may_write_in(&dir).map_err(cannot("read", &dir))? {
         return Ok(());
     }
 

@@ -88,10 +88,18 @@ pub(in crate::restore) fn keeps_snapshot(
     target: &Path,
     epoch: Epoch,
     warnings: &[RestoreWarning],
-) -> bool {
+) -> Result<bool, RestoreError> {
     let name = ArtifactName::finished(ArtifactKind::Snapshot, epoch).to_string();
     let snapshot = target.join(DIRECTORY).join(name);
-    snapshot.exists() && stale_files(warnings).all(|(path, _)| path != snapshot)
+    if stale_files(warnings).any(|(path, _)| path == snapshot) {
+        return Ok(false);
+    }
+
+    match fs::metadata(&snapshot) {
+        Ok(_) => Ok(true),
+        Err(error) if filesystem::is_io_failure(&error) => Err(cannot("read", &snapshot)(error)),
+        Err(_) => Ok(false),
+    }
 }
 
 /// Writes `record`, which describes the restore, when the database already has the right tables and

@@ -3,7 +3,9 @@
 use std::fs::File;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::time::SystemTime;
 
+use snapshot_file::filesystem::is_io_failure;
 use snapshot_file::lock::{self, LockState};
 
 #[cfg(feature = "database")]
@@ -62,7 +64,14 @@ impl LazyDatabase {
 /// changes with the WAL, the manifest and RocksDB's info log, `LOG`.
 fn identify_run(db: &Path) -> Option<String> {
     // RocksDB replaces `CURRENT` at every successful start, and so does every restore.
-    let current = stamp_of(&db.join("CURRENT")).ok()?;
+    let current = match stamp_of(&db.join("CURRENT")) {
+        Ok(current) => current,
+        // With a unique ID, no saved result applies, and the database is opened.
+        Err(error) if error.cause().is_some_and(is_io_failure) => {
+            return Some(format!("unknown {:?}", SystemTime::now()));
+        }
+        Err(_) => return None,
+    };
     if let Ok(LockState::Held { pid }) = lock::holder(db) {
         return Some(format!("{current} running {pid:?}"));
     }
@@ -92,9 +101,9 @@ mod with_rocksdb {
 
     use node_tables::ColumnFamily;
     use snapshot_format::InvalidBlobs;
-    pub(crate) use snapshot_store::restore::lacks_marks;
 
     use crate::error::{CliError, Result};
+    pub(crate) use crate::input::node_marks::lacks_marks;
     use crate::input::{Boundary, NodeDatabase, node_marks};
     use crate::output::Output;
 
@@ -145,8 +154,8 @@ mod without_rocksdb {
         false
     }
 
-    pub(crate) const fn lacks_marks(_: &Path) -> bool {
-        false
+    pub(crate) const fn lacks_marks(_: &Path) -> Result<bool> {
+        Ok(false)
     }
 
     pub(crate) const fn tables_id(_: &Path) -> Option<u32> {

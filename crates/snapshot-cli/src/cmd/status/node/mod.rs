@@ -29,7 +29,7 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 use snapshot_file::RestoreRecord;
-use snapshot_file::filesystem::is_same_file;
+use snapshot_file::filesystem::{is_io_failure, is_same_file};
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
 use snapshot_trust::ShardCount;
@@ -188,7 +188,7 @@ impl Node {
 
         require_same_network(&present, facts)?;
         present.retain(|epoch, _| facts.is_possible(*epoch));
-        select_artifacts_of_present_tables(&mut present, &dir, &db, restored);
+        select_artifacts_of_present_tables(&mut present, &dir, &db, restored)?;
 
         let canonical = dir.canonicalize().unwrap_or(dir);
         let key = canonical.display().to_string();
@@ -602,31 +602,45 @@ fn select_artifacts_of_present_tables(
     dir: &Path,
     db: &Path,
     restored: Option<RestoreRecord>,
-) {
-    let is_own_dir = is_same_file(dir, &db.join(SNAPSHOTS));
+) -> Result<()> {
+    let own_dir = db.join(SNAPSHOTS);
+    let is_own_dir = dir == own_dir || is_same_file(dir, &own_dir);
     if is_own_dir {
-        add_prematurely_renamed(present, dir, db);
+        add_prematurely_renamed(present, dir, db)?;
     }
 
     let Some(restore) = restored else {
-        return;
+        return Ok(());
     };
     // The node may have written the restored epoch again since the restore, which `precedes`
     // checks. That check holds only in the node's own directory, because a restore renames stale
     // files only there.
     present.retain(|&epoch, _| epoch > restore.epoch || (is_own_dir && restore.precedes(epoch)));
+    Ok(())
 }
 
 /// A restore renames the node's stale snapshots just before its switch. If it was killed between
 /// the two, those snapshots still describe the tables, so this adds them under their new names.
-fn add_prematurely_renamed(present: &mut BTreeMap<Epoch, PathBuf>, dir: &Path, db: &Path) {
-    for (old_name, new_name) in RestoreRecord::premature_renames(db).unwrap_or_default() {
+fn add_prematurely_renamed(
+    present: &mut BTreeMap<Epoch, PathBuf>,
+    dir: &Path,
+    db: &Path,
+) -> Result<()> {
+    let renames = match RestoreRecord::premature_renames(db) {
+        Err(error) if is_io_failure(&error) => {
+            return Err(CliError::new(FailureKind::Database, error).context(db.display()));
+        }
+        renames => renames.unwrap_or_default(),
+    };
+
+    for (old_name, new_name) in renames {
         if let Some(name) = ArtifactName::parse(&old_name)
             && name.kind == ArtifactKind::Snapshot
         {
             present.entry(name.epoch).or_insert(dir.join(new_name));
         }
     }
+    Ok(())
 }
 
 fn written_at(artifact: &Path) -> Option<SystemTime> {

@@ -1,0 +1,183 @@
+//! An I/O error does not count as evidence that a file is absent or inaccessible.
+
+use std::fs;
+use std::process::Command;
+
+use crate::support::real_node::{Host, SNAPSHOT};
+use crate::support::{Outcome, can_trace_or_skip, cleaned, names, run, words};
+
+const REPAIR: &str = "restore peer.bin --db db --replace-tables";
+const SNAPSHOTS: &str = "db/blob_info_snapshots";
+
+/// The system calls that ask for permission. For strace, a slash starts a regular expression.
+const ACCESS: &str = "/access";
+
+/// Runs the command `line`, and lets these system `calls` fail with EIO for `file`. `when` selects
+/// among the calls in the notation of strace: `2` is the second, and `1+` means all.
+fn run_with_error(host: &Host, line: &str, file: &str, calls: &str, when: &str) -> Outcome {
+    try_with_error(host, line, file, calls, when).expect("the command makes that call")
+}
+
+/// Like [`run_with_error`], but returns `None` if the command has not made the selected call.
+fn try_with_error(host: &Host, line: &str, file: &str, calls: &str, when: &str) -> Option<Outcome> {
+    let mut traced = cleaned(Command::new("strace"));
+    traced
+        .args(["-f", "-o", "trace", "-P", file, "-P"])
+        .arg(host.path(file))
+        .arg(format!("-etrace={calls}"))
+        .arg(format!("-einject={calls}:error=EIO:when={when}"))
+        .arg(env!("CARGO_BIN_EXE_blob-snapshot"))
+        .args(words(line))
+        .current_dir(host.path(""));
+    let outcome = run(&mut traced);
+
+    let trace = fs::read_to_string(host.path("trace")).expect("written by strace");
+    trace.contains("INJECTED").then_some(outcome)
+}
+
+fn host_with_database() -> Host {
+    let host = Host::without_peer(2);
+    host.copy_snapshot_to("peer.bin");
+    host.unpack("healthy", "db");
+    fs::create_dir_all(host.path(SNAPSHOTS)).expect("created");
+    host
+}
+
+#[test]
+fn peers_file_is_not_ignored_after_an_io_error_on_the_configuration() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = Host::without_peer(2);
+    fs::write(host.path("blob-snapshot-peers"), "peer\n").expect("written");
+
+    let line = "bootstrap --config node.yaml --n-shards 10";
+    let outcome = run_with_error(&host, line, "node.yaml", "statx", "1+").exits(3);
+    assert!(
+        outcome.stderr.contains("cannot use the peers"),
+        "{outcome:?}"
+    );
+}
+
+#[test]
+fn repair_warns_if_an_io_error_prevents_the_copy_of_its_record() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = host_with_database();
+
+    let outcome = run_with_error(&host, REPAIR, SNAPSHOTS, ACCESS, "1+").exits(0);
+    assert!(outcome.stderr.contains("Input/output error"), "{outcome:?}");
+    assert!(!outcome.stderr.contains("this user"), "{outcome:?}");
+
+    host.run(REPAIR).exits(0);
+    let files = names(&host.path(SNAPSHOTS));
+    assert!(files.iter().any(|name| name.starts_with("TABLES_ORIGIN-")));
+}
+
+#[test]
+fn repair_reports_an_io_error_instead_of_guessing_its_meaning() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = host_with_database();
+    let stale = host.path(SNAPSHOTS).join("snapshot_epoch_7.bin");
+    fs::write(stale, "stale").expect("written");
+    let current = || fs::read(host.path("db/CURRENT")).expect("read");
+    let before = current();
+
+    for (file, calls) in [("db", ACCESS), (SNAPSHOTS, ACCESS), (SNAPSHOT, "statx")] {
+        let outcome = run_with_error(&host, REPAIR, file, calls, "1+").exits(3);
+        assert!(outcome.stderr.contains("Input/output error"), "{outcome:?}");
+        assert_eq!(current(), before, "{file}");
+    }
+}
+
+#[test]
+fn publish_does_not_omit_a_list_after_an_io_error() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = Host::new(1);
+    let list = "peer.invalid-blobs";
+    fs::rename(host.path("peer.list"), host.path(list)).expect("renamed");
+
+    let line = "publish peer.bin --to store --n-shards 10";
+    run_with_error(&host, line, list, "statx", "1").exits(0);
+    assert_eq!(names(&host.path("store/6")), names(&host.path("peer/6")));
+}
+
+#[test]
+fn status_keeps_a_state_file_that_it_cannot_read() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = Host::new(2);
+    host.copy_snapshot_to(SNAPSHOT);
+    let state = "state/status.json";
+    let other_node = r#"{"another node": {}}"#;
+    fs::create_dir(host.path("state")).expect("created");
+    fs::write(host.path(state), other_node).expect("written");
+
+    let line = format!("status --snapshot-dir {SNAPSHOTS} --peer peer --state state --n-shards 10");
+    let outcome = run_with_error(&host, &line, state, "read", "1+").exits(0);
+    assert!(outcome.stderr.contains("Input/output error"), "{outcome:?}");
+    assert_eq!(
+        fs::read_to_string(host.path(state)).expect("read"),
+        other_node
+    );
+}
+
+#[test]
+fn status_does_not_call_an_unreadable_database_missing_or_restored() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = Host::new(2);
+    host.unpack("healthy", "db");
+    host.copy_snapshot_to(SNAPSHOT);
+    let line = "status --config node.yaml --peer peer --state state --n-shards 10";
+    host.run(line).exits(0);
+
+    // A missing database would have the exit code 1.
+    run_with_error(&host, line, "db/CURRENT", "statx", "1+").exits(3);
+
+    // Each query fails in turn. A run makes fewer than 100.
+    for query in 1..100 {
+        let when = query.to_string();
+        let Some(outcome) = try_with_error(&host, line, "db/CURRENT", "statx", &when) else {
+            assert!(query > 1, "no query was made");
+            return;
+        };
+        assert!(matches!(outcome.code, Some(0 | 3)), "{outcome:?}");
+        assert!(!outcome.stderr.contains("restored without"), "{outcome:?}");
+    }
+    panic!("the queries do not end");
+}
+
+#[test]
+fn prune_does_not_call_an_unreadable_snapshot_incomplete() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = Host::new(2);
+    let snapshot = "peer/6/snapshot_epoch_6.bin";
+
+    let outcome = run_with_error(&host, "prune peer --keep 1", snapshot, "statx", "1+").exits(3);
+    assert!(outcome.stderr.contains("Input/output error"), "{outcome:?}");
+    assert!(!outcome.stderr.contains("incomplete"), "{outcome:?}");
+}
+
+#[test]
+fn publish_changes_no_store_if_the_identity_of_the_database_is_unreadable() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = host_with_database();
+    host.copy_snapshot_to(SNAPSHOT);
+
+    let line = "publish --config node.yaml --to store --n-shards 10";
+    let outcome = run_with_error(&host, line, "db/IDENTITY", "read", "1").exits(3);
+    assert!(outcome.stderr.contains("IDENTITY"), "{outcome:?}");
+    assert!(names(&host.path("store")).is_empty());
+}
