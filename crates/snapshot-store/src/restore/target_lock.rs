@@ -201,9 +201,13 @@ fn make_directory(target: &Path) -> io::Result<()> {
 /// New files in `target` get the owner of the database there or, for a new database, the owner
 /// of its directory.
 fn owner_of_new_files(target: &Path) -> io::Result<Owner> {
-    if let Some(current) = if_exists(fs::metadata(target.join("CURRENT")))? {
-        return Ok(Owner::of(&current));
+    match fs::metadata(target.join("CURRENT")) {
+        Ok(current) => return Ok(Owner::of(&current)),
+        Err(error) if filesystem::is_io_failure(&error) => return Err(error),
+        // The examination of the target reports a `CURRENT` that exists, but is unusable.
+        Err(_) => {}
     }
+
     let dir = fs::metadata(target_or_parent(target)?)?;
     let is_for_dir = false;
     Ok(Owner::of_parent(&dir, is_for_dir))
