@@ -159,7 +159,7 @@ impl<'a> Recovery<'a> {
         // No other node can resume from a snapshot without an event cursor.
         let has_cursor = snapshot.header.event_cursor().event_id.is_some();
         let restored = match files {
-            [file] if has_cursor && is_regular_file(file) => RestoredFrom::File(file),
+            [file] if has_cursor => RestoredFrom::of_input(file, self.reporter),
             _ => RestoredFrom::Unpublishable,
         };
         self.keep_snapshot(&lock, &snapshot, &restored);
@@ -485,9 +485,4 @@ impl<'a> Recovery<'a> {
 /// Attaches the format version of `snapshot` to `report`.
 fn with_version_of(snapshot: &Summary, report: RestoreReport) -> Versioned<RestoreReport> {
     snapshot.map(|_| report)
-}
-
-/// Whether `path` can be read again. Standard input and pipes cannot.
-fn is_regular_file(path: &Path) -> bool {
-    path.as_os_str() != "-" && path.is_file()
 }

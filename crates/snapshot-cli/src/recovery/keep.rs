@@ -33,6 +33,25 @@ pub(super) enum RestoredFrom<'a> {
     Unpublishable,
 }
 
+impl<'a> RestoredFrom<'a> {
+    /// Classifies the operator's input. Standard input and pipes cannot be read again.
+    pub(super) fn of_input(path: &'a Path, reporter: Reporter<'_>) -> Self {
+        if path.as_os_str() == "-" {
+            return Self::Unpublishable;
+        }
+
+        match fs::metadata(path) {
+            Ok(metadata) if metadata.is_file() => Self::File(path),
+            Err(error) if filesystem::is_io_failure(&error) => {
+                let error = CliError::new(FailureKind::Restore, error).context(path.display());
+                warn_of_failure(&error, reporter);
+                Self::Unpublishable
+            }
+            _ => Self::Unpublishable,
+        }
+    }
+}
+
 /// Keeps the snapshot that the locked database was restored from. The restore is complete without
 /// it, so a failure is only a warning.
 pub(super) fn keep(lock: &TargetLock, restored: &RestoredFrom<'_>, reporter: Reporter<'_>) {

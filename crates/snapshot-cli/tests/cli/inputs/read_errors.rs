@@ -181,3 +181,26 @@ fn publish_changes_no_store_if_the_identity_of_the_database_is_unreadable() {
     assert!(outcome.stderr.contains("IDENTITY"), "{outcome:?}");
     assert!(names(&host.path("store")).is_empty());
 }
+
+#[test]
+fn restore_warns_if_an_io_error_prevents_the_copy_of_its_snapshot() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = Host::without_peer(2);
+    host.copy_snapshot_to("peer.bin");
+
+    // Each query fails in turn. A run makes fewer than 100.
+    for query in 1..100 {
+        let line = format!("restore peer.bin --db db-{query}");
+        let when = query.to_string();
+        let Some(outcome) = try_with_error(&host, &line, "peer.bin", "statx", &when) else {
+            assert!(query > 1, "no query was made");
+            return;
+        };
+        let copy = host.path(&format!("db-{query}/blob_info_snapshots/RESTORED_SNAPSHOT"));
+        let is_reported = outcome.stderr.contains("Input/output error");
+        assert!(copy.exists() || is_reported, "query {query}: {outcome:?}");
+    }
+    panic!("the queries do not end");
+}
