@@ -50,10 +50,28 @@ impl Nodes {
     }
 
     /// Runs a node, and kills it after a few events.
+    ///
+    /// If the kill interrupts a compaction, it leaves an SST file that the manifest does not list.
+    /// That is rare, so this function always adds such a file: no test may rely on its absence.
     fn handle_some_events(&self, name: &str) {
         let options = "--mode=snapshot --epochs=9 --kill-at-point=event --passes=20";
         let ended = self.node(name, options).output().unwrap();
         assert_eq!(ended.status.code(), None);
+
+        let db = self.path(name);
+        let numbers = fs::read_dir(&db).unwrap().filter_map(|entry| {
+            let file_name = entry.unwrap().file_name().into_string().unwrap();
+            let digits = file_name.trim_matches(|c: char| !c.is_ascii_digit());
+            digits.parse::<u64>().ok()
+        });
+        let next_number = numbers.max().unwrap() + 1;
+        fs::write(db.join(format!("{next_number:06}.sst")), "unfinished").unwrap();
+    }
+
+    /// Starts and stops a node without new events. RocksDB deletes the unlisted files of a killed
+    /// node, about which commands would warn.
+    fn restart(&self, name: &str) {
+        self.follow(name, "--mode=snapshot --epochs=0");
     }
 
     /// Removes the files of a node's database, and leaves its snapshots.
@@ -299,7 +317,7 @@ fn commands_warn_if_the_user_passes_the_wrong_epoch_or_event_index_for_a_databas
         format!("create {db} -f -o s.bin --epoch 4 --next-event-index {next_event}")
     };
     nodes.runs_without_warning(&create("a", 183));
-    // This node was killed, perhaps in a flush, which causes a warning of its own.
+    // This node was killed, and its unlisted file causes a warning of its own.
     let (_, stderr) = nodes.run(&create("b", 0), 0);
     assert!(!stderr.contains("the database is"), "{stderr}");
     assert_has(&nodes.run(&create("b", 183), 0).1, "skip or repeat events");
@@ -344,6 +362,7 @@ fn status_reports_that_a_node_is_behind_after_it_restarts_with_an_empty_database
         let metrics = fs::read_to_string(nodes.path("a.prom")).unwrap();
         assert_has(&metrics, "{status=\"behind\"} 1");
 
+        nodes.restart("a");
         nodes.run(
             "bootstrap --config a.yaml --peer b.store --replace-tables",
             0,
@@ -452,6 +471,7 @@ fn create_command_rejects_a_checkpoint_overwritten_by_a_restore_of_an_earlier_ep
     assert_has(&nodes.run("create db -o s.bin", 3).1, cause);
 
     // The rows of the checkpoint's own boundary make its label true again.
+    nodes.restart("db");
     nodes.follow("b", "--released-writer --activation-epoch=1 --epochs=4");
     restore(5);
     nodes.runs_without_warning("create db -o s.bin");
