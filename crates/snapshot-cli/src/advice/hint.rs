@@ -205,6 +205,7 @@ pub(crate) fn advice_on_access(path: &Path, error: io::ErrorKind) -> String {
             Some(mount_point) => advice_on_mounting(&mount_point),
             None => advice_on_mode(&existing)
                 .or_else(|| advice_on_owner(&existing))
+                .or_else(|| advice_on_file_mode(&existing))
                 .unwrap_or_default(),
         },
         _ => String::new(),
@@ -279,6 +280,22 @@ pub(crate) fn advice_on_mode(path: &Path) -> Option<String> {
         path.display(),
         metadata.mode() & 0o777,
         suggested(&format!("chmod -R u+rX {}", quoted_path(path)))
+    ))
+}
+
+/// The advice if `path` is this user's own file, but its mode forbids reading it.
+fn advice_on_file_mode(path: &Path) -> Option<String> {
+    const OWNER_MAY_READ: u32 = 0o400;
+
+    let metadata = fs::metadata(path).ok()?;
+    let is_own_file = metadata.is_file() && metadata.uid() == geteuid().as_raw();
+    if !is_own_file || metadata.mode() & OWNER_MAY_READ != 0 {
+        return None;
+    }
+    Some(format!(
+        "the file has mode {:03o}, so its owner cannot read it: run {}",
+        metadata.mode() & 0o777,
+        suggested(&format!("chmod u+r {}", quoted_path(path)))
     ))
 }
 

@@ -134,6 +134,22 @@ fn create_fails_without_permission_for_output_or_database() {
     set_mode(&locked, 0o755);
 }
 
+#[test]
+fn hint_tells_the_owner_of_an_unreadable_file_to_change_its_mode() {
+    let dir = temp_dir();
+    let file = dir.path().join("own.bin");
+    fs::write(&file, "").expect("written");
+    set_mode(&file, 0o200);
+    if rustix::process::geteuid().is_root() {
+        for path in [dir.path(), &file] {
+            std::os::unix::fs::chown(path, Some(65534), None).expect("chown");
+        }
+    }
+
+    let outcome = run(as_nobody(dir.path()).arg("verify").arg(&file));
+    outcome.refused(3, &["has mode 200", "chmod u+r"]);
+}
+
 /// A command that runs the binary as an unprivileged user. Root bypasses file permissions, so under
 /// root the command runs a copy of the binary in `dir` as the user `nobody`.
 pub(crate) fn as_nobody(dir: &Path) -> Command {
