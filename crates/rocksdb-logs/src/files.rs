@@ -26,18 +26,29 @@ const CLOSED_MESSAGE: &str = "Shutdown complete";
 /// that it does not open.
 #[must_use]
 pub fn opened_for_writing(dir: &Path) -> Option<&'static str> {
-    let may_exist = |name| !matches!(dir.join(name).try_exists(), Ok(false));
-    if may_exist("IDENTITY") {
+    if may_exist(dir, "IDENTITY") {
         return Some("IDENTITY");
     }
     // A node that finds the database locked writes an info log too, but changes nothing else.
-    if may_exist("LOG") && !matches!(last_run(dir), LastRun::Failed) {
+    if may_exist(dir, "LOG") && !matches!(last_run(dir), LastRun::Failed) {
         return Some("LOG");
     }
-    if may_exist("LOCK") {
+    if may_exist(dir, "LOCK") {
         return Some("LOCK");
     }
     None
+}
+
+/// Whether `dir` has the file `name`. After an I/O error, the listing of `dir` decides. If that
+/// fails too, the file counts as present.
+fn may_exist(dir: &Path, name: &str) -> bool {
+    if let Ok(exists) = dir.join(name).try_exists() {
+        return exists;
+    }
+    let Ok(mut entries) = fs::read_dir(dir) else {
+        return true;
+    };
+    entries.any(|entry| entry.map_or(true, |entry| entry.file_name() == name))
 }
 
 /// Whether the database in `dir` is a checkpoint or a backup that no node has opened.
