@@ -9,11 +9,11 @@ use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 use snapshot_file::SnapshotReader;
+use snapshot_file::filesystem::is_io_failure;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
 
 use super::plan::{Holdings, SnapshotFile, Writer};
-use crate::advice::hint::advice_on_access;
 use crate::advice::procedure::Procedure;
 use crate::advice::storage_dir::Contents;
 use crate::args::SNAPSHOTS;
@@ -43,20 +43,18 @@ pub(super) fn holdings(db: &Path, names: &NodeNames) -> Result<Holdings> {
 /// is repaired, or if a repair is undone. A new database, or one from a backup, gets another ID.
 ///
 /// The ID tells an undone repair from a lost database, and so decides which snapshots are
-/// withdrawn. A database may lack a valid ID, but an unreadable ID is an error.
+/// withdrawn. It must therefore not go missing in one run because of an I/O error.
 fn database_identity(db: &Path) -> Result<Option<String>> {
-    use io::ErrorKind::{InvalidData, NotFound};
-
     let path = db.join("IDENTITY");
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
-        Err(error) if matches!(error.kind(), NotFound | InvalidData) => return Ok(None),
-        Err(error) => {
-            let advice = advice_on_access(&path, error.kind());
+        Err(error) if is_io_failure(&error) => {
             return Err(CliError::new(FailureKind::Database, error)
                 .context(format_args!("cannot read {}", path.display()))
-                .advise(advice));
+                .advise("check the disk, and retry"));
         }
+        // The database has no ID, or this user may read only the snapshots. Both can be published.
+        Err(_) => return Ok(None),
     };
 
     let identity = text.trim();

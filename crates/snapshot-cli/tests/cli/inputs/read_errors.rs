@@ -1,9 +1,11 @@
 //! An I/O error does not count as evidence that a file is absent or inaccessible.
 
 use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::process::Command;
 
-use crate::support::real_node::{Host, SNAPSHOT};
+use crate::outputs::unwritable::set_mode;
+use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT};
 use crate::support::{Outcome, can_trace_or_skip, cleaned, names, run, words};
 
 const REPAIR: &str = "restore peer.bin --db db --replace-tables";
@@ -183,6 +185,23 @@ fn publish_changes_no_store_if_the_identity_of_the_database_is_unreadable() {
 }
 
 #[test]
+fn publish_works_for_a_user_who_may_read_only_the_snapshots() {
+    // Format version 1 needs a list from the database, so only the snapshot is published.
+    for (version, code) in [(1, 3), (2, 0)] {
+        let mut host = Host::without_peer(version);
+        host.unpack("healthy", "db");
+        host.copy_snapshot_to(SNAPSHOT);
+        assert!(host.path("db/IDENTITY").exists());
+        set_mode(&host.path("store"), 0o777);
+        host.deny_access_to_database();
+
+        host.run("publish --config node.yaml --to store")
+            .exits(code);
+        assert!(host.path("store/6/snapshot_epoch_6.bin").exists());
+    }
+}
+
+#[test]
 fn restore_warns_if_an_io_error_prevents_the_copy_of_its_snapshot() {
     if !can_trace_or_skip() {
         return;
@@ -203,4 +222,70 @@ fn restore_warns_if_an_io_error_prevents_the_copy_of_its_snapshot() {
         assert!(copy.exists() || is_reported, "query {query}: {outcome:?}");
     }
     panic!("the queries do not end");
+}
+
+#[test]
+fn repair_does_not_change_the_owner_of_the_database_after_an_io_error() {
+    const NODE_USER: u32 = 65534;
+
+    if !test_support::is_root_or_skip() || !can_trace_or_skip() {
+        return;
+    }
+
+    // Each query fails in turn. A run makes fewer than 100.
+    for query in 1..100 {
+        // Root owns the directory, so only `CURRENT` shows the node's user.
+        let host = host_with_database();
+        let current = host.path("db/CURRENT");
+        chown(&current, Some(NODE_USER), None).expect("chown");
+
+        let when = query.to_string();
+        let outcome = try_with_error(&host, REPAIR, "db/CURRENT", "statx", &when);
+        let owner = current.metadata().expect("it exists").uid();
+        assert_eq!(owner, NODE_USER, "query {query}: {outcome:?}");
+        if outcome.is_none() {
+            assert!(query > 1, "no query was made");
+            return;
+        }
+    }
+    panic!("the queries do not end");
+}
+
+#[test]
+fn invalid_blobs_recognizes_a_checkpoint_of_restored_tables_after_an_io_error() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = Host::without_peer(1);
+    host.copy_snapshot_to("peer.bin");
+    host.run("restore peer.bin --db db").exits(0);
+    host.take_checkpoint(CHECKPOINT);
+
+    // A file `LOG` would show that the directory is a database instead of a checkpoint.
+    let log = format!("{CHECKPOINT}/LOG");
+    let line = format!("invalid-blobs {CHECKPOINT} --all -o list");
+    let outcome = run_with_error(&host, &line, &log, "statx", "1+");
+    assert!(outcome.stderr.contains("restored without"), "{outcome:?}");
+}
+
+#[test]
+fn status_fails_if_it_cannot_tell_whether_a_killed_restore_has_renamed_snapshots() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = Host::new(2);
+    host.unpack("healthy", "db");
+    host.copy_snapshot_to(&format!("{SNAPSHOT}.before-restore"));
+
+    // The restore was killed after it had renamed the node's snapshot, and before its switch.
+    let renames = "db/.blob-snapshot-restore/renames";
+    let rename = "snapshot_epoch_6.bin\tsnapshot_epoch_6.bin.before-restore\n";
+    fs::create_dir(host.path("db/.blob-snapshot-restore")).expect("created");
+    fs::write(host.path("db/.blob-snapshot-restore/CURRENT"), "").expect("written");
+    fs::write(host.path(renames), rename).expect("written");
+
+    let line = "status --config node.yaml --peer peer --state state --n-shards 10";
+    let outcome = run_with_error(&host, line, renames, "read", "1+").exits(3);
+    assert!(outcome.stderr.contains("Input/output error"), "{outcome:?}");
+    assert!(host.run(line).exits(0).text().contains("agrees"));
 }
