@@ -204,8 +204,8 @@ pub(crate) fn advice_on_access(path: &Path, error: io::ErrorKind) -> String {
         io::ErrorKind::PermissionDenied => match mount::missing(path) {
             Some(mount_point) => advice_on_mounting(&mount_point),
             None => advice_on_mode(&existing)
-                .or_else(|| advice_on_owner(&existing))
                 .or_else(|| advice_on_file_mode(&existing))
+                .or_else(|| advice_on_owner(&existing))
                 .unwrap_or_default(),
         },
         _ => String::new(),

@@ -62,7 +62,8 @@ impl Nodes {
         let numbers = fs::read_dir(&db).unwrap().filter_map(|entry| {
             let file_name = entry.unwrap().file_name().into_string().unwrap();
             let digits = file_name.trim_matches(|c: char| !c.is_ascii_digit());
-            digits.parse::<u64>().ok()
+            // The timestamp in `LOG.old.*` is too large for this type, and is skipped.
+            digits.parse::<u32>().ok()
         });
         let next_number = numbers.max().unwrap() + 1;
         fs::write(db.join(format!("{next_number:06}.sst")), "unfinished").unwrap();

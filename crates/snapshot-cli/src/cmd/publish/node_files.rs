@@ -53,7 +53,7 @@ fn database_identity(db: &Path) -> Result<Option<String>> {
                 .context(format_args!("cannot read {}", path.display()))
                 .advise("check the disk, and retry"));
         }
-        // The database has no ID, or this user may read only the snapshots. Both can be published.
+        // Publish without an ID if it is absent or invalid, or if this user may not read it.
         Err(_) => return Ok(None),
     };
 

@@ -171,7 +171,7 @@ fn prune_does_not_call_an_unreadable_snapshot_incomplete() {
 }
 
 #[test]
-fn publish_changes_no_store_if_the_identity_of_the_database_is_unreadable() {
+fn publish_changes_no_store_after_an_io_error_on_the_identity_of_the_database() {
     if !can_trace_or_skip() {
         return;
     }
@@ -264,7 +264,7 @@ fn invalid_blobs_recognizes_a_checkpoint_of_restored_tables_after_an_io_error() 
     // A file `LOG` would show that the directory is a database instead of a checkpoint.
     let log = format!("{CHECKPOINT}/LOG");
     let line = format!("invalid-blobs {CHECKPOINT} --all -o list");
-    let outcome = run_with_error(&host, &line, &log, "statx", "1+");
+    let outcome = run_with_error(&host, &line, &log, "statx", "1+").exits(0);
     assert!(outcome.stderr.contains("restored without"), "{outcome:?}");
 }
 

@@ -137,16 +137,15 @@ fn create_fails_without_permission_for_output_or_database() {
 #[test]
 fn hint_tells_the_owner_of_an_unreadable_file_to_change_its_mode() {
     let dir = temp_dir();
-    let file = dir.path().join("own.bin");
-    fs::write(&file, "").expect("written");
-    set_mode(&file, 0o200);
+    set_mode(dir.path(), 0o755);
+    // The file's directory belongs to root, but that is not the cause.
+    let file = tempfile::NamedTempFile::new_in("/tmp").expect("created");
+    set_mode(file.path(), 0o200);
     if rustix::process::geteuid().is_root() {
-        for path in [dir.path(), &file] {
-            std::os::unix::fs::chown(path, Some(65534), None).expect("chown");
-        }
+        std::os::unix::fs::chown(&file, Some(65534), None).expect("chown");
     }
 
-    let outcome = run(as_nobody(dir.path()).arg("verify").arg(&file));
+    let outcome = run(as_nobody(dir.path()).arg("verify").arg(file.path()));
     outcome.refused(3, &["has mode 200", "chmod u+r"]);
 }
 
