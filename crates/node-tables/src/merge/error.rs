@@ -65,3 +65,34 @@ pub enum MergeError {
     #[error("the merge operator panicked: {message}; this is a bug, please report it")]
     Panicked { message: String },
 }
+
+impl MergeError {
+    /// Whether a known operand does not fit its row in a way that lost writes explain. An operand
+    /// or row that cannot be decoded does not count, because newer software may have written it.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn suggests_lost_writes(&self) -> bool {
+        let Self::Apply { source, .. } = self else {
+            return false;
+        };
+        // No wildcard: each new error needs a decision.
+        match source {
+            // An earlier operand of the row is missing.
+            ApplyError::NotRegistered { .. }
+            | ApplyError::NoBlob { .. }
+            | ApplyError::NoPool
+            | ApplyError::NotCertified { .. }
+            // The node has lost its position in the events, and has applied an event again.
+            | ApplyError::AlreadyRegistered
+            | ApplyError::AlreadyCertified { .. }
+            | ApplyError::PoolExists => true,
+
+            ApplyError::BlobIdMismatch { .. }
+            | ApplyError::DeletableMismatch { .. }
+            | ApplyError::WasCertifiedMismatch { .. }
+            | ApplyError::Deleted { .. }
+            | ApplyError::NotForPooled { .. }
+            | ApplyError::Overflow { .. } => false,
+        }
+    }
+}

@@ -21,6 +21,8 @@ pub struct Database {
     /// node's own merge operators, which do not record their failures.
     pub(crate) failures: Option<MergeFailures>,
     pub(super) warnings: Vec<OpenWarning>,
+    /// Whether the WAL has tolerated damage that is worse than an incomplete last record.
+    pub(super) has_damaged_log: bool,
     /// The column families whose SST files have writes from after a damaged record of the WAL.
     pub(super) ahead_of_wal: AheadOfWal,
     /// The bytes of a table file that a scan reads at a time; 0 leaves that to RocksDB and the
@@ -46,6 +48,7 @@ impl Database {
             path: path.to_path_buf(),
             failures: Some(failures),
             warnings: Vec::new(),
+            has_damaged_log: false,
             ahead_of_wal: AheadOfWal::default(),
             read_ahead: 0,
             held: None,

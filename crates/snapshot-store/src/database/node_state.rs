@@ -211,7 +211,7 @@ pub(crate) fn open_families<'a>(
 }
 
 /// Returns the descriptor for opening the column family `name`. If its merge operator fails on a
-/// row, reading that row gives an empty value instead of an error.
+/// row, reading that row gives an invalid value instead of an error.
 pub(crate) fn descriptor(name: &str) -> ColumnFamilyDescriptor {
     let mut options = Options::default();
     // With the default options, RocksDB would fail on a corrupt index block that a node does not

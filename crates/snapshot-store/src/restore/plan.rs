@@ -130,6 +130,13 @@ impl Destination {
         run.preflight.require_clear()
     }
 
+    /// Whether the write-ahead log is damaged, and the options tolerate that.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_damaged_wal(&self) -> bool {
+        self.0.target.wal.is_corrupt
+    }
+
     /// Calls [`Self::require_clear`] and returns the target's lock, so that the caller can write
     /// its own files into the target.
     #[doc(hidden)]

@@ -87,9 +87,9 @@ impl RestoreWarning {
             ),
             #[expect(deprecated, reason = "a caller can still construct this variant")]
             Self::MetadataAtRisk | Self::LostMetadata { .. } => String::from(
-                "the metadata of some blobs may be missing, because the WAL has lost writes, and a \
-                 node does not fetch metadata again if it has the blob's slivers; you can copy it \
-                 from a peer after the recovery (docs/recovery.md, \"Lost metadata\")",
+                "the metadata of some blobs may be missing, because the database has lost writes, \
+                 and a node does not fetch metadata again if it has the blob's slivers; you can \
+                 copy it from a peer after the recovery (docs/recovery.md, \"Lost metadata\")",
             ),
             Self::CorruptFile { cause } => format!(
                 "{cause}; a repair does not replace this file, so the node cannot read its rows, \

@@ -72,8 +72,11 @@ fn likely_merge_cause(failure: &MergeFailure) -> &'static str {
     if failure.extends_unknown_pool() {
         // A node that starts with an empty database cannot replay events that have expired. It may
         // then see a pool being extended without having seen the pool being created.
-        return "the node lacks the event that created this pool, as after a start on an empty \
-            database when the first events had expired";
+        return "the node lacks the event that created this pool, as after lost writes, or after \
+            a start on an empty database when the first events had expired";
+    }
+    if failure.cause.suggests_lost_writes() {
+        return "the database has probably lost earlier writes";
     }
     "the database is corrupt, or newer software wrote it"
 }

@@ -6,10 +6,11 @@
 use std::io;
 
 use node_tables::{BlobInfo, BlobInfoV2, ColumnFamily};
-use rocksdb::ReadOptions;
+use rocksdb::{DBRawIteratorWithThreadMode, ReadOptions};
 use snapshot_file::Progress;
 use snapshot_format::BlobId;
 
+use crate::merge::ROW_AFTER_LOST_WRITES;
 use crate::objects::BlobFacts;
 use crate::restore::report::{READING_METADATA, RestoreWarning};
 use crate::restore::state::METADATA;
@@ -17,11 +18,9 @@ use crate::rocks::Db;
 
 pub(super) const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
 
-/// Reads `aggregate_blob_info` and `metadata`. A column family that is not open counts as empty.
+/// Reads the column families of the database. One that is not open counts as empty.
 pub(in crate::restore) struct BlobReader<'a> {
     pub(super) db: &'a Db,
-    /// Whether the WAL may have lost writes that are followed by intact writes.
-    pub(super) has_gap: bool,
     /// The size of the files of `metadata` in bytes.
     pub(super) metadata_bytes: u64,
 }
@@ -96,10 +95,48 @@ impl BlobReader<'_> {
             _ => false,
         };
         if !scanned.is_complete() && !warnings.iter().any(is_about_family) {
-            let cause = scanned.describe_failure(self.has_gap);
+            let cause = scanned.describe_failure();
             warnings.push(RestoreWarning::Unread { family, cause });
         }
         Ok(scanned)
+    }
+
+    /// Looks for rows of the table `family` whose merge operands suggest lost writes, and returns a
+    /// warning about them. Fails only if `progress` is cancelled.
+    pub(super) fn find_lost_writes(
+        &self,
+        family: &'static str,
+        progress: &Progress,
+    ) -> io::Result<Option<RestoreWarning>> {
+        let Some(mut rows) = self.rows_of(family) else {
+            return Ok(None);
+        };
+
+        // Other faults of the table do not matter, because the restore replaces it.
+        let mut scanned = Scanned::default();
+        while let Some(value) = rows.value() {
+            progress.check()?;
+            scanned.rows += 1;
+            scanned.rows_after_lost_writes += u64::from(value == ROW_AFTER_LOST_WRITES);
+            rows.next();
+        }
+
+        if !scanned.shows_lost_writes() {
+            return Ok(None);
+        }
+        let cause = scanned.describe_failure();
+        Ok(Some(RestoreWarning::Unread { family, cause }))
+    }
+
+    /// An iterator at the first row of `family`. `None` if the column family is not open.
+    fn rows_of(&self, family: &str) -> Option<DBRawIteratorWithThreadMode<'_, Db>> {
+        let handle = self.db.cf_handle(family)?;
+        // Each block is read only once, so caching is useless.
+        let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        let mut rows = self.db.raw_iterator_cf_opt(handle, options);
+        rows.seek_to_first();
+        Some(rows)
     }
 
     fn scan_once(
@@ -109,7 +146,7 @@ impl BlobReader<'_> {
         on_blob: &mut impl FnMut(&BlobId, BlobFacts) -> io::Result<()>,
     ) -> io::Result<Scanned> {
         let mut scanned = Scanned::default();
-        let Some(handle) = self.db.cf_handle(family) else {
+        let Some(mut rows) = self.rows_of(family) else {
             return Ok(scanned);
         };
         // Only the metadata takes long enough to be shown as a separate stage of the progress.
@@ -117,12 +154,6 @@ impl BlobReader<'_> {
         if shows_progress {
             progress.enter(READING_METADATA, self.metadata_bytes);
         }
-
-        // Each block is read only once, so caching is useless.
-        let mut options = ReadOptions::default();
-        options.fill_cache(false);
-        let mut rows = self.db.raw_iterator_cf_opt(handle, options);
-        rows.seek_to_first();
 
         while let Some((key, value)) = rows.item() {
             scanned.rows += 1;
@@ -132,7 +163,11 @@ impl BlobReader<'_> {
             // Every key that a node writes here is a blob ID.
             if let Ok(key) = key.try_into() {
                 let known = decode_facts(family, value);
-                scanned.unreadable_rows += u64::from(known.is_none());
+                match known {
+                    Some(_) => {}
+                    None if value == ROW_AFTER_LOST_WRITES => scanned.rows_after_lost_writes += 1,
+                    None => scanned.unreadable_rows += 1,
+                }
                 // Even a blob with an unreadable row gets a row in the new table, so that the node
                 // eventually deletes its data.
                 on_blob(&BlobId::new(key), known.unwrap_or_default())?;
@@ -148,7 +183,9 @@ impl BlobReader<'_> {
 #[derive(Default)]
 pub(super) struct Scanned {
     pub(super) rows: u64,
-    /// The rows whose value or merge operands this release cannot read.
+    /// The rows whose merge operands suggest lost writes.
+    rows_after_lost_writes: u64,
+    /// The other rows whose value or merge operands this release cannot read.
     unreadable_rows: u64,
     /// The error that ended the scan early.
     error: Option<rocksdb::Error>,
@@ -156,26 +193,31 @@ pub(super) struct Scanned {
 
 impl Scanned {
     pub(super) const fn is_complete(&self) -> bool {
-        self.unreadable_rows == 0 && self.error.is_none()
+        !self.shows_lost_writes() && self.unreadable_rows == 0 && self.error.is_none()
     }
 
-    /// Says why the scan is incomplete. If the WAL `has_gap`, a merge operand after the gap may
-    /// need a row that was lost in it.
-    fn describe_failure(&self, has_gap: bool) -> String {
+    pub(super) const fn shows_lost_writes(&self) -> bool {
+        self.rows_after_lost_writes > 0
+    }
+
+    /// Says why the scan is incomplete.
+    fn describe_failure(&self) -> String {
         let mut causes = Vec::new();
         if let Some(error) = &self.error {
             causes.push(error.to_string());
         }
 
-        if self.unreadable_rows > 0 {
-            let reason = if has_gap {
-                "they probably depend on writes that the WAL has lost"
-            } else {
-                "they are corrupt, or newer software wrote them, so check for a newer version of \
-                 this program"
-            };
+        if self.shows_lost_writes() {
             causes.push(format!(
-                "{} of {} rows cannot be decoded: {reason}",
+                "{} of {} rows cannot be merged: they probably depend on writes that the WAL has \
+                 lost; see docs/recovery.md, \"A damaged WAL\"",
+                self.rows_after_lost_writes, self.rows
+            ));
+        }
+        if self.unreadable_rows > 0 {
+            causes.push(format!(
+                "{} of {} rows cannot be decoded: they are corrupt, or newer software wrote them, \
+                 so check for a newer version of this program",
                 self.unreadable_rows, self.rows
             ));
         }

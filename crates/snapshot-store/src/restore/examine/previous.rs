@@ -21,7 +21,7 @@ use node_tables::{
 use rocksdb::{DBRecoveryMode, IteratorMode};
 use rocksdb_logs::{Family, Keep, Manifest};
 use snapshot_file::{Progress, RestoreRecord, with_causes};
-use snapshot_format::{BlobId, Epoch, InvalidBlob};
+use snapshot_format::{BlobId, Epoch, InvalidBlob, Table};
 
 use super::blobs::{AGGREGATE, BlobReader, Scanned};
 use super::preflight::Preflight;
@@ -69,8 +69,9 @@ pub(in crate::restore) struct Previous {
     /// events whose writes the WAL has lost.
     is_aggregate_incomplete: bool,
     is_aggregate_empty: bool,
-    /// Whether the WAL may have a gap: lost writes that are followed by intact writes.
-    has_gap: bool,
+    /// Whether a row cannot be merged because writes were lost. After a node has started on a
+    /// damaged WAL, such rows are the only evidence of that loss.
+    rows_show_lost_writes: bool,
     /// The size of the files of `metadata` in bytes.
     metadata_bytes: u64,
     /// Whether lost writes may have left flags `is_metadata_stored` that contradict `metadata`.
@@ -108,13 +109,6 @@ impl Previous {
         let (db, unreadable) = open_intact_tables(path, &logs, mode, manifest)?;
 
         let warnings = &mut preflight.warnings;
-        // `has_accepted_logs` means that an earlier repair gave up writes, and that the node has
-        // not run since. That repair's warning is repeated, because the operator follows only the
-        // advice of the last repair.
-        if wal.gives_up_writes() || manifest.has_accepted_logs() {
-            warnings.push(RestoreWarning::MetadataAtRisk);
-        }
-
         let mut is_aggregate_incomplete =
             wal.may_have_skipped_events() || manifest.family(UNFINISHED_FAMILY).is_some();
         let mut unreadable_state = Vec::new();
@@ -135,7 +129,7 @@ impl Previous {
             marks: Vec::new(),
             is_aggregate_incomplete,
             is_aggregate_empty: false,
-            has_gap: wal.has_gap,
+            rows_show_lost_writes: false,
             metadata_bytes,
             may_have_wrong_flags: wal.may_have_wrong_flags(),
             unreadable_state,
@@ -146,10 +140,15 @@ impl Previous {
         previous.check_state(warnings);
         previous
             .read_marks(warnings, progress)
-            .map_err(|source| OpenError::Unreadable {
-                path: path.to_path_buf(),
-                source,
-            })?;
+            .and_then(|()| previous.find_lost_writes(warnings, progress))
+            .map_err(database::unreadable(path))?;
+
+        // `has_accepted_logs` means that an earlier repair has met lost writes, and that the node
+        // has not run since. That repair's warning is repeated, because the operator follows only
+        // the advice of the last repair.
+        if wal.gives_up_writes() || previous.rows_show_lost_writes || manifest.has_accepted_logs() {
+            warnings.push(RestoreWarning::MetadataAtRisk);
+        }
 
         if previous.needs_metadata() {
             preflight.metadata_bytes = metadata_bytes;
@@ -221,6 +220,29 @@ impl Previous {
         self.marks = marks.into_values().collect();
         self.is_aggregate_incomplete |= !scanned.is_complete();
         self.is_aggregate_empty = scanned.rows == 0;
+        self.rows_show_lost_writes |= scanned.shows_lost_writes();
+        Ok(())
+    }
+
+    /// Looks for evidence of lost writes in the tables of objects and pools, because a repair
+    /// destroys it. `aggregate_blob_info` may have none: it ignores an operand that contradicts an
+    /// existing row.
+    fn find_lost_writes(
+        &mut self,
+        warnings: &mut Vec<RestoreWarning>,
+        progress: &Progress,
+    ) -> io::Result<()> {
+        for table in Table::ALL {
+            if self.rows_show_lost_writes {
+                break;
+            }
+            if let Some(warning) = self.reader().find_lost_writes(table.name(), progress)? {
+                warnings.push(warning);
+                self.rows_show_lost_writes = true;
+                // The lost writes may include marks, flags and whole rows of that table.
+                self.is_aggregate_incomplete = true;
+            }
+        }
         Ok(())
     }
 
@@ -434,7 +456,6 @@ impl Previous {
     fn reader(&self) -> BlobReader<'_> {
         BlobReader {
             db: &self.db,
-            has_gap: self.has_gap,
             metadata_bytes: self.metadata_bytes,
         }
     }

@@ -35,7 +35,7 @@ pub(in crate::restore) struct TargetWal {
     /// another.
     may_have_partial_writes: bool,
     /// Whether the WAL may have a gap.
-    pub(super) has_gap: bool,
+    has_gap: bool,
     /// The part of the WAL that the restore cuts off.
     loss: Option<Loss>,
     /// The sizes of the logs after that cut.

@@ -87,10 +87,11 @@ impl<'a> WorkingCopy<'a> {
             progress,
         )?;
 
-        // Repairing a corrupt WAL gives up writes. A record in the manifest accepts that loss, so
-        // that it is not reported again. RocksDB drops the record when it rewrites the manifest, so
-        // the record of an earlier repair must be written again too.
-        if target.wal.is_corrupt || before.as_ref().is_some_and(Manifest::has_accepted_logs) {
+        // A record in the manifest accepts any lost writes, so that a gap in the WAL is not
+        // reported again, and a repeated repair still warns of lost metadata. RocksDB drops the
+        // record when it rewrites the manifest, so the record of an earlier repair must be written
+        // again too.
+        if target.has_lost_writes {
             rocksdb_logs::accept_logs(&copy, target.wal.remaining())
                 .map_err(cannot("record the remaining logs in", &copy))?;
         }
