@@ -260,7 +260,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }}'s blob info snapshot cannot be checked"
-          description: "There is nothing to compare with, or an input is unreadable. `journalctl -u blob-snapshot-status` shows the cause."
+          description: "The database may have lost writes, an input is unreadable, or there is nothing to compare with. Read `journalctl -u blob-snapshot-status` before you restart the node."
           runbook_url: docs/alerts.md#blobsnapshotstatusunchecked
 
       - alert: BlobSnapshotNotRecoverable

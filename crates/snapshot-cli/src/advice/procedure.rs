@@ -4,6 +4,9 @@
 //! discard a database is given only if the checks that precede a repair have failed. A command that
 //! has not run those checks suggests a dry run of the repair, which runs them.
 //!
+//! Lost writes change the procedure, in [`Procedure::after`]. They can include the metadata of
+//! blobs, which a node does not fetch again, and which only "A damaged WAL" brings back.
+//!
 //! This module looks only at the names of files, never at their contents.
 
 use std::fmt::{self, Display, Formatter};
@@ -11,11 +14,16 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use snapshot_file::filesystem::is_same_file;
+use snapshot_file::naming::{ArtifactKind, ArtifactName};
 
 use crate::advice::command_line::{as_node_user, as_this_user, quoted_command};
 use crate::advice::hint::quoted_path;
 use crate::advice::storage_dir::{Contents, may_have_manifest};
 use crate::advice::verbatim::suggested;
+
+/// The first step for a database with a corrupt or missing log.
+pub(crate) const DO_NOT_START: &str =
+    "do not start the node before the repair, because a start hides that writes were lost";
 
 /// The node that the running command works on. This is a global because most advice is chosen in
 /// conversions of errors, which cannot see the command's options.
@@ -61,11 +69,26 @@ pub(crate) enum Evidence {
     BeyondRepair,
 }
 
+/// Evidence that a database may have lost writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LostWrites {
+    /// A file of the WAL is corrupt or missing. An incomplete last record does not count, because
+    /// it is normal after a crash.
+    DamagedLog,
+    /// The node has started since the loss, so its WAL looks intact. For example, a row has a
+    /// change without the write that created it.
+    BeforeLastStart,
+}
+
 /// What the operator should do to recover the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Procedure<'a> {
     /// Find out whether a repair would work.
     DryRun,
+    /// The same for the repair that also corrects the effects of lost writes.
+    DryRunAfterLostWrites,
+    /// Keep the node stopped, and follow this procedure.
+    WithoutStart(Box<Self>),
     Repair,
     CutWalAndRepair,
     /// Write the manifest's name to the file `CURRENT` in this directory.
@@ -101,12 +124,37 @@ impl<'a> Procedure<'a> {
         Self::choose(db, Evidence::Inconclusive)
     }
 
+    /// Adapts the procedure to any evidence of `lost_writes`.
+    pub(crate) fn after(self, lost_writes: Option<LostWrites>) -> Self {
+        let Some(lost_writes) = lost_writes else {
+            return self;
+        };
+        let procedure = match self {
+            Self::DryRun | Self::Repair | Self::CutWalAndRepair => Self::DryRunAfterLostWrites,
+            // The database has worse damage, which comes first.
+            procedure => procedure,
+        };
+        match lost_writes {
+            LostWrites::DamagedLog => Self::WithoutStart(Box::new(procedure)),
+            LostWrites::BeforeLastStart => procedure,
+        }
+    }
+
+    /// Chooses the procedure for a database whose only known damage is `lost_writes`.
+    pub(crate) fn for_lost_writes(lost_writes: LostWrites) -> Self {
+        Self::DryRun.after(Some(lost_writes))
+    }
+
     /// The advice for a damaged database that may be only a copy, which the operator can simply
     /// take again. `db` is `None` if the error does not name the database.
     pub(crate) fn unless_copy(&self, db: Option<&Path>) -> String {
         match (NODE.get(), db) {
             (Some(node), Some(db)) if is_same_file(&node.db, db) => self.to_string(),
             (Some(_), None) => format!("if this is the node's own database, {self}"),
+            // No node starts on a checkpoint, and its damaged log says nothing about the node's.
+            (_, Some(db)) if matches!(self, Self::WithoutStart(_)) && is_named_checkpoint(db) => {
+                "take a new checkpoint, or copy this one again with all its .log files".to_owned()
+            }
             _ => format!(
                 "if this is a copy or a checkpoint, take a new one, into an empty directory and \
                  with all .log files; if it is a node's own database, {self}"
@@ -124,6 +172,14 @@ impl<'a> Procedure<'a> {
                  \"Wrong tables\") with {}",
                 command_with("--replace-tables --dry-run")
             ),
+            Self::DryRunAfterLostWrites => format!(
+                "stop the node, and try the repair that keeps its slivers (docs/recovery.md, \
+                 \"A damaged WAL\") with {}",
+                command_with("--replace-tables --keep-old --wal-recovery point-in-time --dry-run")
+            ),
+            Self::WithoutStart(procedure) => {
+                format!("{DO_NOT_START}; {}", procedure.advice(command_with))
+            }
             Self::Repair => format!(
                 "replace its tables with {}",
                 command_with("--replace-tables")
@@ -161,6 +217,12 @@ impl<'a> Procedure<'a> {
             ),
         }
     }
+}
+
+fn is_named_checkpoint(db: &Path) -> bool {
+    let name = db.file_name().and_then(|name| name.to_str());
+    let artifact = name.and_then(ArtifactName::parse);
+    artifact.is_some_and(|artifact| artifact.kind == ArtifactKind::Checkpoint)
 }
 
 fn name_families(families: &[String]) -> String {

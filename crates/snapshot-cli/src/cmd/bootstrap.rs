@@ -14,12 +14,14 @@ use snapshot_store::restore::Action;
 use snapshot_transport::Found;
 
 use super::fetching::{DownloadTarget, FetchingArgs};
-use super::restore::{RecoveryArgs, RestoreResult, describe_costs, preflight_passed};
+use super::restore::{
+    RecoveryArgs, RestoreResult, describe_costs, preflight_passed, step_after_dry_run,
+};
 use crate::advice::command_line::{self, DATABASE_FLAGS};
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{PeersFile, Proof};
-use crate::output::{Escaped, Output, bytes};
+use crate::output::{BlankLine, Emphasized, Escaped, Output, Tone, bytes};
 use crate::recovery::{self, Mirrors, OtherStoragePath, Outcome, Request, RestoreInput};
 
 pub(crate) const HELP: &str = with_exit_codes!(
@@ -207,6 +209,10 @@ fn print_plan(
             "the real run also checks, before it changes anything: every byte of the download, the \
              consistency of its rows{extra_check}"
         ))?;
+        if let Some(step) = step_after_dry_run(request, outcome) {
+            let step = Emphasized(Tone::NextStep, step);
+            out.line(format_args!("{BlankLine}{step}"))?;
+        }
         out.line(preflight_passed(out.warning_count()))?;
     } else {
         out.sentence(format_args!(

@@ -14,11 +14,12 @@ use snapshot_file::filesystem::parent;
 use snapshot_format::{EntryError, RowError, ValueError};
 use snapshot_store::restore::{Diagnosis, Finding, Obstacle, Opens, Remedy, RestoreError};
 use snapshot_store::wal::{Fault, WalError};
-use snapshot_store::{OpenError, ScanError};
+use snapshot_store::{InvalidBlobsScanError, OpenError, ScanError};
 
-use crate::advice::command_line::{self, quoted_command};
+use super::lost_writes::lost_writes_in;
+use crate::advice::command_line::{self, DATABASE_FLAGS, quoted_command};
 use crate::advice::hint::Advice;
-use crate::advice::procedure::{Evidence, Procedure};
+use crate::advice::procedure::{DO_NOT_START, Evidence, LostWrites, Procedure};
 use crate::advice::storage_dir::may_have_manifest;
 
 /// Follows the suggestion of `--wal-recovery tolerate-torn-tail`.
@@ -34,7 +35,8 @@ pub(super) fn advice_for_reader(error: &OpenError) -> Advice {
         // No file is known to be damaged, but a row of the node's state may be corrupt.
         return error.source().map(advice_on_rows).unwrap_or_default();
     };
-    advice_on_wal(error, &diagnosis).and(procedure_for_reader(&diagnosis))
+    let procedure = procedure_for_reader(&diagnosis, lost_writes_in(error));
+    advice_on_wal(error, &diagnosis).and(procedure)
 }
 
 /// The advice of a command that checks the health of a node's database, such as `check`. It says
@@ -42,9 +44,17 @@ pub(super) fn advice_for_reader(error: &OpenError) -> Advice {
 /// damage.
 pub(crate) fn advice_for_node(error: &OpenError) -> Option<String> {
     let diagnosis = Diagnosis::of(error)?;
-    let procedure = procedure_for_reader(&diagnosis);
+    let opens = diagnosis.opens();
+    // Even an incomplete last record is no normal trace of a crash if RocksDB rejects it.
+    let lost_writes = if diagnosis.is_wal_damaged && opens == Opens::No {
+        Some(LostWrites::DamagedLog)
+    } else {
+        lost_writes_in(error)
+    };
+
+    let procedure = procedure_for_reader(&diagnosis, lost_writes);
     let steps = [
-        describe_node_startup(&diagnosis),
+        describe_node_startup(opens, lost_writes),
         advice_on_missing_log(error),
         Some(&procedure),
     ];
@@ -54,7 +64,7 @@ pub(crate) fn advice_for_node(error: &OpenError) -> Option<String> {
 
 /// Describes the recovery procedure that a reader suggests. Only the checks of a repair can justify
 /// discarding a database, so a reader suggests the dry run instead.
-fn procedure_for_reader(diagnosis: &Diagnosis) -> String {
+fn procedure_for_reader(diagnosis: &Diagnosis, lost_writes: Option<LostWrites>) -> String {
     let db = &diagnosis.db;
     let evidence = match diagnosis.remedy {
         Remedy::KeepOtherFiles => evidence_outside_tables(diagnosis),
@@ -66,7 +76,8 @@ fn procedure_for_reader(diagnosis: &Diagnosis) -> String {
             Evidence::Inconclusive
         }
     };
-    Procedure::choose(db, evidence).unless_copy(Some(db))
+    let procedure = Procedure::choose(db, evidence).after(lost_writes);
+    procedure.unless_copy(Some(db))
 }
 
 /// What the failed checks of a restore show about its database.
@@ -98,19 +109,30 @@ pub(super) fn advice_for_restore(error: &RestoreError) -> Option<Advice> {
         return Some(advice_before_cut(cause, &diagnosis));
     }
 
-    let mut startup_note = describe_node_startup(&diagnosis);
+    let lost_writes = lost_writes_in(cause);
+    let mut startup_note = describe_node_startup(diagnosis.opens(), lost_writes);
     if startup_note.is_none() && matches!(cause, OpenError::UnopenableTable { .. }) {
         startup_note = Some("after a repair, the node would open this file at startup, and fail");
     }
     let startup_note = Advice::from(startup_note.unwrap_or_default());
     let procedure = Procedure::choose(&diagnosis.db, evidence_after_checks(&diagnosis));
-    Some(startup_note.and(procedure.to_string()))
+    Some(startup_note.and(procedure.after(lost_writes).to_string()))
 }
 
 /// The ways to repair a database with a damaged WAL, from the smallest loss to the largest.
 fn advice_before_cut(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
     let mut advice = Advice::from(advice_on_missing_log(error).unwrap_or_default());
-    if starting_node_saves_writes(error, diagnosis) {
+    let lost_writes = lost_writes_in(error);
+    if lost_writes.is_some() && !command_line::has_any(&["--replace-tables"]) {
+        // The running command is not a repair, so it needs all options of one.
+        let command = command_line::without(&DATABASE_FLAGS, &["--wal-recovery"]);
+        let with_options = |options: &str| quoted_command(&format!("{command} {options}"));
+        return advice.and(Procedure::DryRun.after(lost_writes).advice(with_options));
+    }
+
+    if lost_writes.is_some() {
+        advice = advice.and(DO_NOT_START);
+    } else if starting_node_saves_writes(error, diagnosis) {
         advice = advice.and(
             "to lose the fewest writes, first try to start the node, because RocksDB reads past \
              this damage, then stop it and run this again",
@@ -135,6 +157,9 @@ fn advice_before_cut(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
     if let Some(mode) = mode.map(RecoveryMode::value)
         && command_line::has_any(&["--replace-tables"])
     {
+        if !command_line::has_any(&["--dry-run"]) {
+            advice = advice.and("--dry-run shows what the repair would do");
+        }
         let repair = command_line::without(&["--keep-old"], &["--wal-recovery"]);
         let command = quoted_command(&format!("{repair} --wal-recovery {mode} --keep-old"));
         advice = advice.and(format!(
@@ -185,8 +210,10 @@ fn evidence_outside_tables(diagnosis: &Diagnosis) -> Evidence {
     Evidence::OutsideTables(families.map(str::to_owned).collect())
 }
 
-fn describe_node_startup(diagnosis: &Diagnosis) -> Option<&'static str> {
-    match diagnosis.opens() {
+fn describe_node_startup(opens: Opens, lost_writes: Option<LostWrites>) -> Option<&'static str> {
+    match opens {
+        // The operator could take this for an invitation.
+        Opens::Yes if lost_writes.is_some() => None,
         Opens::Yes => Some("a node can still start on this database, but may lack data or crash"),
         Opens::No => Some("no node can open the database as it is"),
         Opens::Unknown => None,
@@ -286,6 +313,15 @@ const fn advice_on_missing_log(error: &OpenError) -> Option<&'static str> {
 pub(super) fn advice_on_rows(error: &(dyn Error + 'static)) -> Advice {
     if let Some(open_error) = error.downcast_ref::<OpenError>() {
         return advice_for_reader(open_error);
+    }
+    if let Some(lost_writes) = lost_writes_in(error) {
+        let db = match error.downcast_ref() {
+            Some(InvalidBlobsScanError::Scan { path, .. }) => Some(path.as_path()),
+            _ => None,
+        };
+        return Procedure::for_lost_writes(lost_writes)
+            .unless_copy(db)
+            .into();
     }
     if let Some(ScanError::Merge { failure, .. }) = error.downcast_ref() {
         return advice_on_rows(&failure.cause);

@@ -10,6 +10,8 @@
 mod damage;
 #[cfg(feature = "database")]
 mod database;
+#[cfg(feature = "database")]
+mod lost_writes;
 mod transport;
 
 use std::error::Error;
@@ -25,9 +27,12 @@ use snapshot_format::{DecodeError, FormatVersion, InvalidBlobsDecodeError};
 
 #[cfg(feature = "database")]
 pub(crate) use self::damage::{advice_for_node, evidence_in};
+#[cfg(feature = "database")]
+pub(crate) use self::lost_writes::lost_writes_in;
 pub(crate) use self::transport::{VerifyOptions, is_newer_snapshot};
 use crate::advice::file_kind::{FileKind, WrongKind};
 use crate::advice::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};
+use crate::advice::procedure::LostWrites;
 use crate::advice::verbatim::suggested;
 
 /// The exit code of a command. Scripts rely on these numbers. If a command has several inputs, it
@@ -248,9 +253,19 @@ impl CliError {
         self
     }
 
+    pub(crate) fn lost_writes(&self) -> Option<LostWrites> {
+        lost_writes_in(&*self.cause)
+    }
+
     pub(crate) fn cause<T: Error + 'static>(&self) -> Option<&T> {
         self.cause.downcast_ref()
     }
+}
+
+/// A build that reads no database finds no evidence of lost writes.
+#[cfg(not(feature = "database"))]
+pub(crate) fn lost_writes_in(_: &(dyn Error + 'static)) -> Option<LostWrites> {
+    None
 }
 
 /// The advice for a file with an unknown format version or enum variant. It is empty for other

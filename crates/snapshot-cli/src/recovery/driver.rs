@@ -19,6 +19,7 @@ use std::time::Instant;
 
 use snapshot_file::{BoundaryRecord, Progress, SnapshotSummary, filesystem};
 use snapshot_format::{FormatVersion, Versioned};
+use snapshot_store::WalRecovery;
 use snapshot_store::restore::{
     self, BlobCounts, Destination, Plan, RestoreError, RestoreReport, RestoreWarning, Source,
     Tables, TargetLock,
@@ -30,6 +31,7 @@ use super::warning::Warning;
 use super::{
     Notice, Outcome, Reporter, Request, RestoreInput, Times, Wal, checks, target, wording,
 };
+use crate::advice::procedure::DO_NOT_START;
 use crate::error::{CliError, Result};
 use crate::input::{Blob, InputPath, RequiredBlob, Summary};
 use crate::interrupt;
@@ -57,14 +59,27 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
     let destination = reporter
         .meter
         .stages(|progress| examine(request, progress))?;
-    match &request.origin {
+    recovery.outcome.has_damaged_wal =
+        request.options.wal_recovery == WalRecovery::PointInTime && destination.has_damaged_wal();
+
+    let result = match &request.origin {
         RestoreInput::Files(files, requirement) => {
             let requirement = requirement.as_ref().map(|(_, requirement)| &**requirement);
-            recovery.restore_files(destination, files, requirement)?;
+            recovery.restore_files(destination, files, requirement)
         }
-        RestoreInput::Mirrors(mirrors) => recovery.restore_download(destination, mirrors)?,
+        RestoreInput::Mirrors(mirrors) => recovery.restore_download(destination, mirrors),
+    };
+
+    // The error may be about something else, such as a peer, and so says nothing about the node.
+    let has_failed =
+        result.is_err() || recovery.outcome.obstacles.is_some() || recovery.has_violations();
+    if has_failed && recovery.outcome.has_damaged_wal {
+        reporter.warn(format_args!(
+            "the repair of the WAL is not complete: {DO_NOT_START} (docs/recovery.md, \"A damaged \
+             WAL\")"
+        ));
     }
-    Ok(recovery.outcome)
+    result.map(|()| recovery.outcome)
 }
 
 /// Examines the database, under the lock that the caller has reserved, if there is one.
@@ -104,6 +119,7 @@ impl<'a> Recovery<'a> {
             free: None,
             backup: None,
             wal: Wal::default(),
+            has_damaged_wal: false,
             metadata_size: 0,
             seconds: Times::default(),
             obstacles: None,

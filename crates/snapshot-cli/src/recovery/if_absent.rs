@@ -12,9 +12,9 @@ use snapshot_store::{OpenError, WalRecovery};
 use super::Reporter;
 use super::download::Download;
 use super::target::require_mounted;
-use crate::advice::procedure::{Evidence, Procedure, remember_node};
+use crate::advice::procedure::{Evidence, LostWrites, Procedure, remember_node};
 use crate::advice::storage_dir::has_database;
-use crate::error::{CliError, FailureKind, Result, evidence_in};
+use crate::error::{CliError, FailureKind, Result, evidence_in, lost_writes_in};
 use crate::input::history::{
     INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE, advice_if_incomplete, describe_unknown_pool,
 };
@@ -28,20 +28,38 @@ enum DatabaseState {
     Resumable {
         next_event: u64,
     },
-    /// No node can resume from the database. The string says why.
-    Unusable(String),
+    /// No node can resume from the database.
+    Unusable(Defect),
     /// The database fails a check, but RocksDB may still open it. Starting the node could then make
     /// a loss of data permanent.
-    Suspect(String),
+    Suspect(Defect),
+}
+
+/// Why a node should not start on the database.
+struct Defect {
+    cause: String,
+    lost_writes: Option<LostWrites>,
+}
+
+impl From<String> for Defect {
+    fn from(cause: String) -> Self {
+        Self {
+            cause,
+            lost_writes: None,
+        }
+    }
 }
 
 impl DatabaseState {
     fn from_open_error(error: &OpenError) -> Self {
-        let cause = one_line(error);
+        let defect = Defect {
+            cause: one_line(error),
+            lost_writes: lost_writes_in(error),
+        };
         if Diagnosis::of(error).is_some_and(|diagnosis| diagnosis.opens() == Opens::No) {
-            return Self::Unusable(cause);
+            return Self::Unusable(defect);
         }
-        Self::Suspect(cause)
+        Self::Suspect(defect)
     }
 }
 
@@ -68,29 +86,35 @@ pub(crate) fn is_present(
 
     // The advice of `Procedure` below takes the command from this global record.
     remember_node(db, bootstrap_command);
-    let refusal = |problem: &str, cause: String, evidence| {
-        CliError::new(FailureKind::Database, cause)
+    let refusal = |problem: &str, defect: Defect, evidence| {
+        let procedure = Procedure::choose(db, evidence).after(defect.lost_writes);
+        CliError::new(FailureKind::Database, defect.cause)
             .context(format_args!(
                 "{} has a database, but {problem}",
                 db.display()
             ))
-            .advise(Procedure::choose(db, evidence).to_string())
+            .advise(procedure.to_string())
     };
 
     match examine(db, reporter)? {
         DatabaseState::InUse => match check_running_node(db, reporter) {
             Ok(None) => Ok(true),
-            Ok(Some(cause)) => Err(refusal(UNUSABLE, cause, Evidence::Inconclusive)),
+            Ok(Some(defect)) => Err(refusal(UNUSABLE, defect, Evidence::Inconclusive)),
             Err(error) if causing_signal(&error).is_some() => Err(error),
             Err(error) if error.is_checksum_mismatch() => {
-                Err(refusal(SUSPECT, one_line(&error), Evidence::Inconclusive))
+                let defect = one_line(&error).into();
+                Err(refusal(SUSPECT, defect, Evidence::Inconclusive))
             }
             // The node has opened this database, so any other failure is no evidence against it.
             Err(error) => {
                 let cause = one_line(&error);
-                reporter.note(format_args!(
-                    "the running node's history is not checked: {cause}"
-                ));
+                match error.lost_writes().map(Procedure::for_lost_writes) {
+                    // The damage takes effect only at the next start.
+                    Some(procedure) => reporter.warn(format_args!("{cause}; {procedure}")),
+                    None => reporter.note(format_args!(
+                        "the running node's history is not checked: {cause}"
+                    )),
+                }
                 Ok(true)
             }
         },
@@ -100,8 +124,10 @@ pub(crate) fn is_present(
             }
             Ok(true)
         }
-        DatabaseState::Unusable(cause) => Err(refusal(UNUSABLE, cause, check_repair(db, reporter))),
-        DatabaseState::Suspect(cause) => Err(refusal(SUSPECT, cause, check_repair(db, reporter))),
+        DatabaseState::Unusable(defect) => {
+            Err(refusal(UNUSABLE, defect, check_repair(db, reporter)))
+        }
+        DatabaseState::Suspect(defect) => Err(refusal(SUSPECT, defect, check_repair(db, reporter))),
     }
 }
 
@@ -124,7 +150,7 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<DatabaseState> {
         return Ok(DatabaseState::from_open_error(damage));
     }
     let Some(database) = files.complete else {
-        return Ok(DatabaseState::Unusable(files.text));
+        return Ok(DatabaseState::Unusable(files.text.into()));
     };
 
     let status = match database.node_status() {
@@ -138,25 +164,25 @@ fn examine(db: &Path, reporter: Reporter<'_>) -> Result<DatabaseState> {
     let is_incomplete = status.is_some_and(|status| status.has_incomplete_history());
     let unknown_pool = match database.unknown_pool() {
         Ok(row) => row.as_ref().map(describe_unknown_pool),
-        Err(error) => return Ok(DatabaseState::Suspect(one_line(&error))),
+        Err(error) => return Ok(DatabaseState::Suspect(one_line(&error).into())),
     };
-    if let Some(cause) = check_history(is_incomplete, unknown_pool, reporter) {
-        return Ok(DatabaseState::Unusable(cause));
+    if let Some(defect) = check_history(is_incomplete, unknown_pool, reporter) {
+        return Ok(DatabaseState::Unusable(defect));
     }
 
     Ok(match database.next_event_index() {
         Ok(Some(next_event)) => match NodeDatabase::require_tables(db) {
             Ok(()) => DatabaseState::Resumable { next_event },
-            Err(error) => DatabaseState::Suspect(one_line(&error)),
+            Err(error) => DatabaseState::Suspect(one_line(&error).into()),
         },
-        Ok(None) => DatabaseState::Unusable("it has no event cursor".to_owned()),
-        Err(error) => DatabaseState::Unusable(one_line(&error)),
+        Ok(None) => DatabaseState::Unusable("it has no event cursor".to_owned().into()),
+        Err(error) => DatabaseState::Unusable(one_line(&error).into()),
     })
 }
 
 /// Runs [`check_history`] on the database of a running node. Running does not show that the node is
 /// healthy: it may panic repeatedly, and be restarted by systemd each time.
-fn check_running_node(db: &Path, reporter: Reporter<'_>) -> Result<Option<String>> {
+fn check_running_node(db: &Path, reporter: Reporter<'_>) -> Result<Option<Defect>> {
     let database = NodeDatabase::read(db, &[], WalRecovery::TolerateTornTail, reporter.meter)?
         .require_intact_status()?;
     Ok(check_history(
@@ -175,12 +201,14 @@ fn check_history(
     is_incomplete: bool,
     unknown_pool: Option<String>,
     reporter: Reporter<'_>,
-) -> Option<String> {
+) -> Option<Defect> {
     if let Some(cause) = unknown_pool {
         if is_incomplete {
-            return Some(format!("the node {INCOMPLETE_HISTORY}, and {cause}"));
+            return Some(format!("the node {INCOMPLETE_HISTORY}, and {cause}").into());
         }
-        return Some(cause);
+        // The database records no other explanation for the missing row.
+        let lost_writes = Some(LostWrites::BeforeLastStart);
+        return Some(Defect { cause, lost_writes });
     }
 
     if is_incomplete {

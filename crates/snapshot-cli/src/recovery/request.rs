@@ -76,6 +76,8 @@ pub(crate) struct Outcome {
     /// Where `--keep-old` puts the old database.
     pub(crate) backup: Option<PathBuf>,
     pub(crate) wal: Wal,
+    /// Whether `--wal-recovery point-in-time` has accepted damage to that WAL.
+    pub(crate) has_damaged_wal: bool,
     /// The size of the node's blob metadata in bytes if the restore has to read it, and else 0.
     pub(crate) metadata_size: u64,
     pub(crate) seconds: Times,

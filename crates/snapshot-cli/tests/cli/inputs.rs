@@ -14,6 +14,8 @@ mod limits;
 #[cfg(feature = "database")]
 mod locked_databases;
 #[cfg(feature = "database")]
+mod lost_writes;
+#[cfg(feature = "database")]
 mod near_digests;
 #[cfg(feature = "database")]
 mod node_state;

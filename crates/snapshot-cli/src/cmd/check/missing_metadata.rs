@@ -18,10 +18,11 @@ use node_tables::{BlobInfo, BlobInfoV1, BlobInfoV2, ColumnFamily, NodeStatus};
 use serde::Serialize;
 use snapshot_file::{Progress, Unit};
 use snapshot_format::{BlobId, Epoch};
-use snapshot_store::{Database, InvalidBlobsScanError, OpenWarning, TableView as _};
+use snapshot_store::{Database, InvalidBlobsScanError, TableView as _};
 
-use crate::args::{OpenArgs, WalMode};
+use crate::args::OpenArgs;
 use crate::error::Result;
+use crate::input::history::explain_missing_row;
 use crate::input::{Access, open_families, read_labels};
 use crate::output::{Escaped, Output, counted, one_line};
 
@@ -56,7 +57,7 @@ pub(super) fn run(path: &Path, open: &OpenArgs, out: &mut Output) -> Result<()> 
     let mut missing = 0;
     let mut blob_ids = Vec::new();
     let mut lines = String::new();
-    out.meter().during("checking", Unit::Rows, |progress| {
+    let scanned = out.meter().during("checking", Unit::Rows, |progress| {
         for_each_missing(&database, epoch, progress, |blob_id| {
             missing += 1;
             if out.is_json {
@@ -74,7 +75,8 @@ pub(super) fn run(path: &Path, open: &OpenArgs, out: &mut Output) -> Result<()> 
             }
             Ok(())
         })
-    })?;
+    });
+    scanned.map_err(|error| explain_missing_row(error, path, &position))?;
     out.unfiltered_lines(&lines)?;
 
     let report = MetadataReport {
@@ -84,7 +86,7 @@ pub(super) fn run(path: &Path, open: &OpenArgs, out: &mut Output) -> Result<()> 
         missing_metadata: missing,
         blob_ids,
     };
-    explain(&report, &database, open, out);
+    explain(&report, &database, out);
     out.check(report.ok);
     out.json_result(&report)
 }
@@ -148,7 +150,7 @@ fn is_certified_without_metadata(row: &BlobInfo, recorded_epoch: Option<Epoch>) 
 }
 
 /// Prints to standard error whether the list of blobs is reliable, and what to do about it.
-fn explain(report: &MetadataReport, database: &Database, open: &OpenArgs, out: &mut Output) {
+fn explain(report: &MetadataReport, database: &Database, out: &mut Output) {
     let db = Escaped(&report.db);
     if report.epoch.is_none() && !report.ok {
         out.warn(format_args!(
@@ -162,10 +164,7 @@ fn explain(report: &MetadataReport, database: &Database, open: &OpenArgs, out: &
     }
 
     // Point-in-time recovery drops all writes after the first damage in the WAL.
-    let is_damage = |warning: &OpenWarning| matches!(warning, OpenWarning::DamagedWal { .. });
-    let has_lost_writes =
-        open.wal_recovery == WalMode::PointInTime && database.warnings().iter().any(is_damage);
-    if has_lost_writes {
+    if database.has_damaged_log() {
         out.warn(
             "the list may be too short, because the node can claim metadata that the damaged WAL \
              has lost: repair the database first (docs/recovery.md, \"A damaged WAL\")",
@@ -173,7 +172,12 @@ fn explain(report: &MetadataReport, database: &Database, open: &OpenArgs, out: &
     } else if let Some(warning) = warning_about_status(database, report) {
         out.warn(warning);
     } else if report.ok {
-        out.note(format_args!("{db}: no certified blob lacks its metadata"));
+        out.note(format_args!(
+            "{db}: no certified blob lacks its metadata, according to the node's flags \
+             is_metadata_stored; these can be wrong if the node has started on a corrupt or \
+             missing write-ahead log, and was not repaired since (docs/recovery.md, \"Lost \
+             metadata\"), or if an expired blob was certified again"
+        ));
     } else {
         out.note(format_args!(
             "{db} lacks the metadata of {}: copy it from a peer (docs/recovery.md, \"Lost \

@@ -121,9 +121,12 @@ impl<'a> Node<'a> {
         let needs_position = holdings.restored.is_none() && holdings.is_outdated(&catalog);
         match database {
             Ok(ref database) => {
-                let position = &database.position;
-                require_caught_up(self.db, position, holdings, location, &catalog, out)?;
-                warn_of_outdated_file(position, holdings, location, out);
+                // The snapshot is still useful, and so are the marks from before the damage.
+                if let Some(error) = &database.corrupt_log {
+                    out.warn_with_hint(&one_line(error), error);
+                }
+                require_caught_up(self.db, database, holdings, location, &catalog, out)?;
+                warn_of_outdated_file(&database.position, holdings, location, out);
             }
             Err(error) if needs_position || is_interruption(&error) => {
                 return Err(error.context(format_args!("{location} stays as it is")));

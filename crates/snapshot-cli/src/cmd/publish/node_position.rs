@@ -19,7 +19,7 @@ use crate::advice::hint::quoted_path;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::history::{INCOMPLETE_HISTORY, advice_if_incomplete};
-use crate::input::{Boundary, Position, advice_if_behind, artifacts, with_store};
+use crate::input::{Boundary, NodeDatabase, Position, artifacts, with_store};
 use crate::output::{Escaped, Output};
 
 /// An upper bound on the size of a snapshot's header.
@@ -30,12 +30,14 @@ const MAX_HEADER_BYTES: usize = 512;
 /// `location`.
 pub(super) fn require_caught_up(
     db: &Path,
-    position: &Position,
+    database: &NodeDatabase,
     holdings: &Holdings,
     location: &Location,
     catalog: &Catalog,
     out: &mut Output,
 ) -> Result<()> {
+    let position = &database.position;
+
     // A node with incomplete history has skipped events that had expired. The checks below cannot
     // detect that, because its event cursor has still advanced.
     if position.has_incomplete_history {
@@ -59,7 +61,7 @@ pub(super) fn require_caught_up(
     };
     let usual_advice = format!(
         "{}; after a network reset, delete the node's old snapshots, and publish to a new store",
-        advice_if_behind(db)
+        database.advice_if_behind(db)
     );
 
     if let Some(file) = &holdings.snapshot {

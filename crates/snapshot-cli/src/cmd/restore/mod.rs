@@ -14,7 +14,9 @@ use snapshot_file::with_causes;
 use snapshot_store::restore::{Finding, RestoreError};
 
 pub(super) use self::args::RecoveryArgs;
-pub(super) use self::report::{RestoreResult, describe_costs, preflight_passed};
+pub(super) use self::report::{
+    RestoreResult, describe_costs, preflight_passed, step_after_dry_run,
+};
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{ExpectArgs, InputPath, TrustArgs, sha256};

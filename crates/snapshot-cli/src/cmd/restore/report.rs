@@ -12,8 +12,9 @@ use snapshot_store::restore::{
     Action, AggregateSummary, BlobCounts, FamilySummary, RestoreWarning,
 };
 
-use crate::advice::command_line::as_this_user;
+use crate::advice::command_line::{self, as_this_user, quoted_command};
 use crate::advice::hint::quoted;
+use crate::advice::procedure::DO_NOT_START;
 use crate::advice::verbatim::suggested;
 use crate::input::Proof;
 use crate::output::{
@@ -71,6 +72,9 @@ pub(crate) struct RestoreResult {
     /// The lines from [`describe_costs`].
     #[serde(skip)]
     costs: Vec<String>,
+    /// The result of [`step_after_dry_run`].
+    #[serde(skip)]
+    step_after_dry_run: Option<String>,
     /// The number of warnings that were printed.
     #[serde(skip)]
     warnings: usize,
@@ -127,6 +131,28 @@ fn preflight_passed_with_caveat(warnings: usize, caveat: &str) -> String {
     let is_clean = warnings == 0 && caveat.is_empty();
     let tone = if is_clean { Tone::Good } else { Tone::Caution };
     format!("{BlankLine}{}", Emphasized(tone, line + caveat))
+}
+
+/// What follows a successful dry run of the repair after lost writes. `None` for other restores.
+///
+/// An operator could take `preflight passed` for a sign that the node may start.
+pub(crate) fn step_after_dry_run(request: &Request<'_>, outcome: &Outcome) -> Option<String> {
+    if !accepts_lost_writes(request) {
+        return None;
+    }
+    let command = quoted_command(&command_line::without(&["--dry-run"], &[]));
+    let step = format!(
+        "to repair the database (docs/recovery.md, \"A damaged WAL\"), run {}",
+        Escaped(command)
+    );
+    if outcome.has_damaged_wal {
+        return Some(format!("{DO_NOT_START}; {step}"));
+    }
+    Some(step)
+}
+
+fn accepts_lost_writes(request: &Request<'_>) -> bool {
+    request.options.replace_tables && request.options.wal_recovery == WalRecovery::PointInTime
 }
 
 /// The lines of a dry run about the parts of the database that can make a repair slow. They follow
@@ -255,8 +281,8 @@ impl RestoreResult {
         }
 
         // A WAL looks intact again once a node has started on it, so the option alone counts too.
-        let accepts_lost_writes =
-            options.replace_tables && options.wal_recovery == WalRecovery::PointInTime;
+        let may_lack_metadata = accepts_lost_writes(request)
+            || report.warnings.contains(&RestoreWarning::MetadataAtRisk);
 
         let other_path = request.other_storage_path.as_ref();
         Some(Self {
@@ -289,9 +315,9 @@ impl RestoreResult {
             next_steps: outcome.actions.clone(),
             step_for_other_path: other_path.map(OtherStoragePath::next_step),
             has_cursor: report.next_event_index.is_some(),
-            may_lack_metadata: accepts_lost_writes
-                || report.warnings.contains(&RestoreWarning::MetadataAtRisk),
+            may_lack_metadata,
             costs: describe_costs(outcome, options.keep_old),
+            step_after_dry_run: step_after_dry_run(request, outcome),
             warnings: out.warning_count(),
         })
     }
@@ -352,6 +378,9 @@ impl RestoreResult {
                 "{BlankLine}{}",
                 Emphasized(Tone::Bad, "preflight failed")
             );
+        }
+        if let Some(step) = &self.step_after_dry_run {
+            writeln!(f, "{BlankLine}{}", Emphasized(Tone::NextStep, step))?;
         }
         let caveat = if self.has_cursor {
             ""

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use snapshot_format::{BlobId, ContentDigest, Digest, Epoch};
 use snapshot_trust::ShardCount;
 
+use crate::advice::procedure::LostWrites;
 use crate::input::PeersFile;
 use crate::peers::{Count, LastBallots, MarkCount, Peers, Snapshot};
 use crate::recovery::plan::ChainView;
@@ -30,6 +31,8 @@ pub(super) struct Facts {
     /// The days since the newest snapshot, or else since the restore.
     pub(super) age: u64,
     pub(super) database: DatabaseState,
+    /// Set if the database is `Unreadable` because it may have lost writes.
+    pub(super) lost_writes: Option<LostWrites>,
     /// The value of `--n-shards`.
     pub(super) given_shards: Option<ShardCount>,
     /// `None` if no chain is configured, or it cannot be read.

@@ -26,6 +26,7 @@ use super::history::explain_missing_row;
 use super::moment::Moment;
 use super::past_boundary;
 use super::resolve::Resolved;
+use crate::advice::procedure::{LostWrites, Procedure};
 use crate::args::{OpenArgs, WalMode};
 use crate::error::{CliError, Result};
 use crate::interrupt::clean_up_on_signals;
@@ -116,6 +117,9 @@ pub(crate) fn open_families(
         );
         if is_about_wal && expects_torn_tail {
             out.note_once(TORN_TAIL_IS_IGNORED);
+        } else if is_about_wal && opened.has_damaged_log() {
+            let advice = Procedure::for_lost_writes(LostWrites::DamagedLog).unless_copy(Some(path));
+            out.warn_once(format!("{name}: {warning}; {advice}"));
         } else {
             out.warn_once(format!("{name}: {warning}"));
         }

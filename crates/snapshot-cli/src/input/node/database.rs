@@ -5,15 +5,8 @@ use std::path::Path;
 
 use snapshot_file::position::Position;
 
-use crate::advice::procedure::Procedure;
-
-/// The advice if the database `db` is at an earlier event than a snapshot that its node wrote.
-pub(crate) fn advice_if_behind(db: &Path) -> String {
-    format!(
-        "if the database is from a backup, let the node catch up; otherwise {}",
-        Procedure::of(db)
-    )
-}
+use crate::advice::procedure::{LostWrites, Procedure};
+use crate::error::{CliError, Result};
 
 /// A read-only view of a node's database at one moment, with its marks of invalid blobs and its
 /// storage pools.
@@ -22,6 +15,8 @@ pub(crate) fn advice_if_behind(db: &Path) -> String {
 pub(crate) struct NodeDatabase {
     /// How far the node has advanced through the events and epochs.
     pub(crate) position: Position,
+    /// The error about a corrupt log, if the database is read without the writes after the damage.
+    pub(crate) corrupt_log: Option<CliError>,
     #[cfg(feature = "database")]
     pub(super) opened: snapshot_store::Database,
 }
@@ -29,6 +24,26 @@ pub(crate) struct NodeDatabase {
 impl NodeDatabase {
     /// Whether this build can read databases.
     pub(crate) const IS_SUPPORTED: bool = cfg!(feature = "database");
+
+    /// Fails if the node would lose writes at its next start.
+    pub(crate) fn require_intact_logs(mut self) -> Result<Self> {
+        match self.corrupt_log.take() {
+            Some(error) => Err(error),
+            None => Ok(self),
+        }
+    }
+
+    /// The advice if this database, whose path is `db`, is at an earlier event than a snapshot that
+    /// its node wrote.
+    pub(crate) fn advice_if_behind(&self, db: &Path) -> String {
+        if self.corrupt_log.is_some() {
+            return Procedure::for_lost_writes(LostWrites::DamagedLog).to_string();
+        }
+        format!(
+            "if the database is from a backup, let the node catch up; otherwise {}",
+            Procedure::of(db)
+        )
+    }
 }
 
 #[cfg(feature = "database")]
@@ -48,7 +63,7 @@ mod with_rocksdb {
 
     impl NodeDatabase {
         /// Opens `db`, and prints any warnings. A damaged WAL is read as far as the node itself
-        /// would read it after a crash.
+        /// would read it after a crash. The caller must report a [`Self::corrupt_log`].
         pub(crate) fn open(db: &Path, out: &mut Output) -> Result<Self> {
             let meter = out.meter();
             let read = |recovery| Self::read(db, &[AggregateBlobInfo], recovery, meter);
@@ -62,19 +77,23 @@ mod with_rocksdb {
                     Some(OpenError::Log(WalError::Damaged { .. }))
                 )
             });
+            let mut corrupt_log = None;
             if has_corrupt_record {
+                corrupt_log = result.err().filter(|error| error.lost_writes().is_some());
                 result = read(WalRecovery::PointInTime);
             }
-            let database = result.map_err(with_diagnosis)?;
+            let database = Self {
+                corrupt_log,
+                ..result.map_err(with_diagnosis)?
+            };
 
             let name = Escaped(db.display());
             for warning in database.opened.warnings() {
                 match warning {
-                    OpenWarning::DamagedWal { .. } if has_corrupt_record => out.warn_once(format!(
-                        "{name}: the WAL has a corrupt record, so the node loses all later writes \
-                         when it starts; the database is read without them"
-                    )),
-                    OpenWarning::DamagedWal { .. } | OpenWarning::KilledWrite { .. } => {
+                    OpenWarning::DamagedWal { .. } if database.corrupt_log.is_some() => {}
+                    OpenWarning::DamagedWal { .. } | OpenWarning::KilledWrite { .. }
+                        if !has_corrupt_record =>
+                    {
                         out.note_once(TORN_TAIL_IS_IGNORED);
                     }
                     _ => out.warn_once(format!("{name}: {warning}")),
@@ -115,7 +134,11 @@ mod with_rocksdb {
             opened.require_recoverable_wal()?;
 
             let position = opened.position()?;
-            Ok(Self { position, opened })
+            Ok(Self {
+                position,
+                corrupt_log: None,
+                opened,
+            })
         }
 
         /// Fails if the node's stored status has a wrong checksum. Opening does not check this: it

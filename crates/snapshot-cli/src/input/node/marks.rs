@@ -12,6 +12,7 @@ use snapshot_store::{Database, InvalidBlobsScanError, all_invalid_blobs};
 use super::database::NodeDatabase;
 use crate::advice::procedure::Procedure;
 use crate::error::{CliError, FailureKind, Result};
+use crate::input::history::explain_missing_row;
 use crate::output::Output;
 
 /// The marks that a node has for one epoch's snapshot.
@@ -38,10 +39,14 @@ pub(crate) enum Incompleteness {
 /// `database` shows the marks and the node's position in the event stream at the same moment. So if
 /// the position has reached the boundary, the database has all earlier marks.
 pub(crate) fn read(database: &NodeDatabase, boundary: Boundary, out: &Output) -> Result<NodeMarks> {
-    let NodeDatabase { opened, position } = database;
+    let NodeDatabase {
+        opened, position, ..
+    } = database;
     require_reached(opened.path(), position, boundary)?;
+    let list = list_all(opened, boundary.epoch, out)
+        .map_err(|error| explain_missing_row(error, opened.path(), position))?;
     Ok(NodeMarks {
-        list: list_all(opened, boundary.epoch, out)?,
+        list,
         incompleteness: Incompleteness::of(opened)?,
     })
 }

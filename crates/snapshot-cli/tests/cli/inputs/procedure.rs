@@ -17,6 +17,7 @@ const REPAIR: &str = "bootstrap --config node.yaml --peer peer --replace-tables"
 const CHECK: &str = "check db --files";
 
 const DRY_RUN: &str = "--replace-tables --dry-run";
+const WAL_DRY_RUN: &str = "--wal-recovery point-in-time --dry-run";
 const REWRITE: &str = "write its name and a newline to CURRENT";
 const LOST: &str = "A lost database";
 
@@ -27,7 +28,7 @@ fn assert_advice(host: &Host, lines: &[&str], expected: &str) {
         let outcome = host.run(line);
         assert_ne!(outcome.code, Some(0), "{line}: {outcome:?}");
         let printed = outcome.text() + &outcome.stderr;
-        for procedure in [DRY_RUN, REWRITE, LOST] {
+        for procedure in [DRY_RUN, WAL_DRY_RUN, REWRITE, LOST] {
             let times = usize::from(procedure == expected);
             assert_eq!(
                 printed.matches(procedure).count(),
@@ -152,7 +153,7 @@ fn status_suggests_a_repair_dry_run_if_rocksdb_rejects_the_wal() {
         }
         fs::write(&log, bytes).expect("written");
         assert!(rocksdb_refuses_wal(&host));
-        assert_advice(&host, &[STATUS], DRY_RUN);
+        assert_advice(&host, &[STATUS], WAL_DRY_RUN);
 
         let repair = format!("{REPAIR} --wal-recovery point-in-time");
         if family != replaced {
@@ -185,5 +186,5 @@ fn check_command_rejects_a_truncated_wal_only_if_rocksdb_rejects_it_too() {
     let bytes = fs::read(&older).expect("a log");
     fs::write(&older, &bytes[..bytes.len() - 1]).expect("truncated");
     assert!(rocksdb_refuses_wal(&host));
-    assert_advice(&host, &[CHECK], DRY_RUN);
+    assert_advice(&host, &[CHECK], WAL_DRY_RUN);
 }

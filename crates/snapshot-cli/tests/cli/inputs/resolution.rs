@@ -217,7 +217,7 @@ fn status_reports_that_a_node_is_behind_if_it_has_lost_its_database() {
 }
 
 #[test]
-fn status_warns_of_a_corrupt_wal_and_fails_on_a_missing_one() {
+fn status_fails_on_a_corrupt_or_missing_wal() {
     let host = with_node();
     let db = host.open("db");
     for key in ["first", "second"] {
@@ -227,15 +227,11 @@ fn status_warns_of_a_corrupt_wal_and_fails_on_a_missing_one() {
     let log = host.path("db").join(host.newest_log());
     let mut bytes = fs::read(&log).expect("a log");
     fs::remove_file(&log).expect("removed");
-    host.run(STATUS)
-        .refused(3, &["its database cannot be read"]);
+    host.run(STATUS).refused(3, &["has no .log file"]);
 
     let first = bytes.windows(5).position(|bytes| bytes == b"first");
     bytes[first.expect("logged")] ^= 1;
     fs::write(&log, bytes).expect("written");
-    let stderr = host.run(STATUS).exits(0).stderr;
-    assert!(
-        stderr.contains("the node loses all later writes") && !stderr.contains("copy"),
-        "{stderr}"
-    );
+    let stderr = host.run(STATUS).refused(3, &["is corrupt at byte"]).stderr;
+    assert!(!stderr.contains("copy"), "{stderr}");
 }

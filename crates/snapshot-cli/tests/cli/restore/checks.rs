@@ -363,7 +363,13 @@ fn bootstrap_with_the_if_absent_option_explains_how_to_recover_a_broken_database
             .refused(3, &["has a database, but"])
             .stderr;
         let (_, advice) = stderr.split_once("`blob-snapshot ").expect("a command");
-        command(site.path(), advice.trim_end().trim_end_matches('`')).exits(0);
+        let suggested = advice.trim_end().trim_end_matches('`');
+        command(site.path(), suggested).exits(0);
+        // The repair of a damaged WAL begins with a dry run.
+        if prepare == CORRUPT_LOG {
+            let repair = suggested.strip_suffix(" --dry-run").expect("a dry run");
+            command(site.path(), repair).exits(0);
+        }
         site.run("", &line).exits(0);
     }
 }

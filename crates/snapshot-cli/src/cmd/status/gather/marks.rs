@@ -16,10 +16,10 @@ use crate::cmd::status::node::Node;
 use crate::cmd::status::node::database::is_checksum_mismatch;
 use crate::cmd::status::node::saved_marks::own_marks;
 use crate::cmd::status::planning::lookups::ListCache;
-use crate::error::{CliError, Result};
+use crate::error::Result;
 use crate::input::Boundary;
 use crate::interrupt::causing_signal;
-use crate::output::{Escaped, Output, joined, one_line};
+use crate::output::{Escaped, Output, joined};
 use crate::peers::{Count, MarkCount, OwnMarks, PeerLists, Peers, describe_disputes};
 
 /// Counts the votes for each mark in `epoch`, and warns of marks on which the nodes disagree.
@@ -70,7 +70,9 @@ pub(super) fn compare(
             // A corrupt table must affect the verdict: the node still reports itself as `Active`,
             // but fails the requests that read the table.
             node.database.has_failed |= is_checksum_mismatch(&error);
-            warn_of_unreadable_marks(&error, out);
+            let effect = "only the rows are judged, because the node's marks of invalid blobs \
+                cannot be read";
+            node.database.report(effect, error, out);
             return Ok(None);
         }
     };
@@ -112,14 +114,6 @@ fn confirming_peers(count: &MarkCount, trusted: &MarkCount) -> Option<usize> {
         return None;
     }
     trusted.missing.iter().map(|(_, peers)| peers.len()).min()
-}
-
-fn warn_of_unreadable_marks(error: &CliError, out: &mut Output) {
-    let problem = format!(
-        "only the rows are judged, because the node's marks of invalid blobs cannot be read: {}",
-        one_line(error)
-    );
-    out.warn_with_hint(&problem, error);
 }
 
 /// Warns of peers that have a snapshot but no list, because they may know a mark that the others

@@ -18,6 +18,7 @@
 //! | `other` | downloads another node's snapshot, or only its header |
 //! | `marks` | compares the node's marks of invalid blobs with the peers' lists |
 //! | `position` | checks that the node's database has reached its newest snapshot |
+//! | `seen_damage` | remembers a damaged log, which a start of the node would hide |
 
 pub(super) mod cached_claims;
 pub(super) mod last_ballots;
@@ -25,6 +26,7 @@ mod marks;
 pub(super) mod other;
 pub(super) mod position;
 mod reference;
+mod seen_damage;
 mod sources;
 
 use std::cell::RefCell;
@@ -37,9 +39,10 @@ use snapshot_transport::{Catalog, Location};
 use snapshot_trust::ShardCount;
 
 use self::other::{FailedDownload, OtherSnapshot, is_fault_of_mirrors};
+use self::seen_damage::SeenDamage;
 use self::sources::Sources;
 use super::args::StatusArgs;
-use super::facts::{Claimant, Facts, Rows, SnapshotId};
+use super::facts::{Claimant, DatabaseState, Facts, Rows, SnapshotId};
 use super::node::Node;
 use super::planning::lookups::{Delivery, ListCache, Lookups};
 use super::planning::repair::bootstrap_command;
@@ -220,11 +223,24 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Checks that the node's database has reached its newest snapshot, then closes the database.
+    /// Checks that the node's database has reached its newest snapshot and has lost no writes, then
+    /// closes the database.
     pub(super) fn check_database(&mut self, out: &mut Output) -> Result<()> {
+        let seen_damage = SeenDamage::load(&self.node);
+        if seen_damage.is_some() {
+            self.node.database.needs_reading = true;
+        }
         let state = position::check(self.args, &mut self.node, out);
+        let remembered = seen_damage::update(seen_damage, &mut self.node, out);
         self.node.database.close();
         self.facts.database = state?;
+
+        self.sources.errors.extend(remembered.err());
+        if let Some((lost_writes, error)) = self.node.database.lost_writes.take() {
+            self.facts.database = DatabaseState::Unreadable;
+            self.facts.lost_writes = Some(lost_writes);
+            self.sources.errors.push(error);
+        }
         Ok(())
     }
 

@@ -8,19 +8,19 @@ use std::io::{self, ErrorKind};
 use snapshot_file::filesystem::{is_same_file, parent};
 
 use crate::advice::mount::resolved;
-use crate::advice::procedure::Procedure;
+use crate::advice::procedure::{LostWrites, Procedure};
 use crate::advice::storage_dir::Contents;
 use crate::args::SNAPSHOTS;
 use crate::cmd::status::args::StatusArgs;
 use crate::cmd::status::facts::DatabaseState;
-use crate::cmd::status::node::database::is_checksum_mismatch;
+use crate::cmd::status::node::database::{LazyDatabase, is_checksum_mismatch};
 use crate::cmd::status::node::state_dir::StateDir;
 use crate::cmd::status::node::{Node, SavedEpoch};
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::history::{INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE, advice_if_incomplete};
-use crate::input::{Moment, NodeDatabase, advice_if_behind, artifacts};
+use crate::input::{Moment, NodeDatabase, artifacts};
 use crate::interrupt::causing_signal;
-use crate::output::{Output, one_line};
+use crate::output::Output;
 
 /// Warns if the database is behind the node's newest snapshot, or is unreadable. Returns
 /// `NoKnownProblem` if no problem is found, or if only the snapshots can be judged.
@@ -47,7 +47,7 @@ pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
     let complete = NodeDatabase::require_files(&node.db, out)
         .and_then(|()| NodeDatabase::require_tables(&node.db));
     if let Err(error) = complete {
-        return Ok(unreadable(&error, out));
+        return Ok(unreadable(&mut node.database, error, out));
     }
 
     // A database only moves forward while its node keeps running. If it had reached the snapshot
@@ -60,18 +60,20 @@ pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
     let is_known_to_have_reached = saved
         .as_ref()
         .is_some_and(|saved| saved.reached_in.as_ref() == Some(&run_id) && saved.database == path);
-    if is_known_to_have_reached {
+    if is_known_to_have_reached && !node.database.needs_reading {
         return Ok(DatabaseState::NoKnownProblem);
     }
 
     let database = match node.database.open(&node.db, out) {
         Ok(database) => database,
         Err(error) if causing_signal(&error).is_some() => return Err(error),
-        Err(error) => return Ok(unreadable(&error, out)),
+        Err(error) => return Ok(unreadable(&mut node.database, error, out)),
     };
     // A node with incomplete history skips events, so its cursor can be past any snapshot.
-    if let Some(state) = check_history(database, out) {
-        return Ok(state);
+    match check_history(database, out) {
+        Ok(DatabaseState::NoKnownProblem) => {}
+        Ok(state) => return Ok(state),
+        Err(error) => return Ok(unreadable(&mut node.database, error, out)),
     }
 
     let position = database.position;
@@ -95,19 +97,16 @@ pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
 
     out.warn(format_args!(
         "the database is behind the node's own snapshot, so that snapshot does not describe it: {}",
-        advice_if_behind(&node.db)
+        database.advice_if_behind(&node.db)
     ));
     Ok(DatabaseState::Behind(format!(
         "its database is {position}, but its snapshot is from {boundary}"
     )))
 }
 
-fn unreadable(error: &CliError, out: &mut Output) -> DatabaseState {
-    let problem = format!(
-        "only the node's snapshot is judged, because its database cannot be read: {}",
-        one_line(error)
-    );
-    out.warn_with_hint(&problem, error);
+fn unreadable(database: &mut LazyDatabase, error: CliError, out: &mut Output) -> DatabaseState {
+    let effect = "only the node's snapshot is judged, because its database cannot be read";
+    database.report(effect, error, out);
     DatabaseState::Unreadable
 }
 
@@ -118,37 +117,40 @@ fn without_snapshot(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
         return Ok(DatabaseState::NoKnownProblem);
     }
     if let Err(error) = NodeDatabase::require_tables(&node.db) {
-        return Ok(unreadable(&error, out));
+        return Ok(unreadable(&mut node.database, error, out));
     }
-    match node.database.open(&node.db, out) {
-        Ok(database) => Ok(check_history(database, out).unwrap_or(DatabaseState::NoKnownProblem)),
+
+    let database = node.database.open(&node.db, out);
+    match database.and_then(|database| check_history(database, out)) {
+        Ok(state) => Ok(state),
         Err(error) if causing_signal(&error).is_some() => Err(error),
-        Err(error) if is_checksum_mismatch(&error) => Ok(unreadable(&error, out)),
+        Err(error) if is_checksum_mismatch(&error) || error.lost_writes().is_some() => {
+            Ok(unreadable(&mut node.database, error, out))
+        }
         Err(_) => Ok(DatabaseState::NoKnownProblem),
     }
 }
 
-/// Warns if the node lacks earlier events, or if its storage pools are corrupt. `None` if nothing
-/// in `database` shows either.
-fn check_history(database: &NodeDatabase, out: &mut Output) -> Option<DatabaseState> {
+/// Warns if the node lacks earlier events. Fails if its storage pools are corrupt.
+fn check_history(database: &NodeDatabase, out: &mut Output) -> Result<DatabaseState> {
     if database.position.has_incomplete_history {
         out.warn(format_args!(
             "the node lacks earlier events, so {RISK_IF_INCOMPLETE}: {}",
             advice_if_incomplete()
         ));
-        return Some(DatabaseState::Behind(format!("it {INCOMPLETE_HISTORY}")));
+        return Ok(DatabaseState::Behind(format!("it {INCOMPLETE_HISTORY}")));
     }
 
-    let cause = match database.unknown_pool() {
-        Ok(None) => return None,
-        Ok(Some(cause)) => cause,
-        Err(error) => return Some(unreadable(&error, out)),
+    let Some(cause) = database.unknown_pool()? else {
+        return Ok(DatabaseState::NoKnownProblem);
     };
+    // The repair after lost writes also cures incomplete history.
     out.warn(format_args!(
-        "the node lacks the event that created a storage pool: {}",
-        advice_if_incomplete()
+        "the node lacks the event that created a storage pool, because it has lost writes or has \
+         started on an empty database: {}",
+        Procedure::for_lost_writes(LostWrites::BeforeLastStart)
     ));
-    Some(DatabaseState::Behind(cause))
+    Ok(DatabaseState::Behind(cause))
 }
 
 /// Handles snapshots without a database. If the database was lost, the node is behind. If the

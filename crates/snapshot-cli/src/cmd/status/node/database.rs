@@ -16,11 +16,12 @@ pub(crate) use self::with_rocksdb::{
 pub(crate) use self::without_rocksdb::{
     earlier_database, is_checksum_mismatch, lacks_marks, read_list, tables_id,
 };
+use crate::advice::procedure::LostWrites;
 use crate::advice::storage_dir::{has_database, is_rocksdb_file, names_in};
-use crate::error::Result;
+use crate::error::{CliError, Result};
 use crate::input::NodeDatabase;
 use crate::input::artifacts::{changed, stamp_of};
-use crate::output::Output;
+use crate::output::{Output, one_line};
 
 /// The node's database. It is opened on first use and then stays open, because opening it reads a
 /// WAL of up to 10 GiB.
@@ -29,6 +30,10 @@ pub(crate) struct LazyDatabase {
     pub(crate) run_id: Option<String>,
     /// Whether the database could not be opened, or has a corrupt table.
     pub(crate) has_failed: bool,
+    /// Whether the database must be read even if an earlier result about it is saved.
+    pub(crate) needs_reading: bool,
+    /// Evidence of lost writes, with the error that describes it and names the repair.
+    pub(crate) lost_writes: Option<(LostWrites, CliError)>,
     /// Whether the database is optional, and this user lacks the permission to read it.
     pub(crate) is_access_denied: bool,
     opened: Option<NodeDatabase>,
@@ -40,6 +45,8 @@ impl LazyDatabase {
         Self {
             run_id: identify_run(db),
             has_failed: false,
+            needs_reading: false,
+            lost_writes: None,
             is_access_denied: is_optional && has_database(db) && lacks_read_access(db),
             opened: None,
         }
@@ -49,10 +56,26 @@ impl LazyDatabase {
         let database = match self.opened.take() {
             Some(database) => database,
             None => NodeDatabase::open(db, out)
+                .and_then(NodeDatabase::require_intact_logs)
                 .and_then(NodeDatabase::require_intact_status)
                 .inspect_err(|_| self.has_failed = true)?,
         };
         Ok(self.opened.insert(database))
+    }
+
+    pub(crate) const fn is_open(&self) -> bool {
+        self.opened.is_some()
+    }
+
+    /// Warns that `error` has the given `effect` on this run. If `error` is evidence of lost writes,
+    /// it is kept instead, so that it is printed with the verdict.
+    pub(crate) fn report(&mut self, effect: &str, error: CliError, out: &mut Output) {
+        let Some(lost_writes) = error.lost_writes() else {
+            return out.warn_with_hint(&format!("{effect}: {}", one_line(&error)), &error);
+        };
+        self.has_failed = true;
+        let error = error.context("the node's database may have lost writes");
+        self.lost_writes = Some((lost_writes, error));
     }
 
     pub(crate) fn close(&mut self) {

@@ -16,7 +16,7 @@
 //! writes different rows for an epoch that it had before.
 
 pub(super) mod database;
-mod replaced;
+pub(super) mod replaced;
 mod restored;
 pub(super) mod saved_marks;
 pub(super) mod skipped;

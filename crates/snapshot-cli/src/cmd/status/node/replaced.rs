@@ -47,7 +47,7 @@ impl OriginalRows {
 
 /// A text that changes when the database `db` is created again or taken from a backup, but not when
 /// its node restarts or its files get another owner.
-pub(super) fn database_identity(db: &Path) -> Option<String> {
+pub(crate) fn database_identity(db: &Path) -> Option<String> {
     let path = db.join("IDENTITY");
     let created = fs::metadata(&path).ok()?.created().ok();
     let id = fs::read_to_string(path).ok()?;

@@ -28,7 +28,7 @@ pub(crate) const STATE_FILE: &str = "status.json";
 const MAX_FILE_SIZE: u64 = 64 << 20;
 
 pub(crate) struct StateDir {
-    path: PathBuf,
+    pub(crate) path: PathBuf,
     /// The first file that could not be read, and the cause. The state is not saved after that,
     /// because it would lose the entries in that file.
     unreadable: OnceLock<(PathBuf, String)>,

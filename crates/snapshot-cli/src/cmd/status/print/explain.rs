@@ -79,7 +79,7 @@ pub(crate) struct Explanation {
 
 impl Explanation {
     pub(crate) fn new(check: &mut Check<'_>, verdict: &Verdict, out: &mut Output) -> Self {
-        match (verdict.compared, verdict.difference) {
+        let mut explanation = match (verdict.compared, verdict.difference) {
             (Some(epoch), Some(Difference::Rows { other, is_winner })) => {
                 Self::of_rows(check, epoch, other, is_winner, out)
             }
@@ -88,7 +88,21 @@ impl Explanation {
                 advice: advice_without_snapshot(check, verdict.status),
                 ..Self::default()
             },
+        };
+
+        // Any other advice would lead to a start of the node, and the usual repair fails on a
+        // damaged log. An unchecked node already ends with an error that names the procedure.
+        if let Some(lost_writes) = check.facts.lost_writes {
+            let procedure = Procedure::for_lost_writes(lost_writes);
+            let is_named_last = verdict.status == Status::Unchecked;
+            explanation = Self {
+                diff: explanation.diff,
+                missing_marks: explanation.missing_marks,
+                advice: (!is_named_last).then(|| procedure.to_string()),
+                ..Self::default()
+            };
         }
+        explanation
     }
 
     /// Explains how the node's rows differ from the snapshot `other_id`. A repair is suggested only

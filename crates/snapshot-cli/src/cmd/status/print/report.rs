@@ -247,8 +247,8 @@ pub(crate) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Opti
     if status != Status::Unchecked || reason.is_empty() {
         return None;
     }
-    // The error about the peers file already gives the cause and the fix.
-    if facts.peers_file.is_refused() {
+    // The error about the peers file or the lost writes already gives the cause and the fix.
+    if facts.peers_file.is_refused() || facts.lost_writes.is_some() {
         return None;
     }
 
@@ -268,7 +268,7 @@ pub(crate) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Opti
 
     let (problem, advice) = if facts.database == DatabaseState::Unreadable {
         (
-            "the database cannot be read, so the node may not have the rows of its snapshot",
+            "the node may not have the rows of its snapshot",
             "follow the warning about the database, and run the command again",
         )
     } else if facts.reference == Reference::Unread {

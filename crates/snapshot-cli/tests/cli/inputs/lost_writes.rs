@@ -1,0 +1,404 @@
+//! After lost writes, every command leads to the procedure "A damaged WAL", and no healthy node
+//! gets that advice.
+
+use std::fs;
+use std::path::PathBuf;
+
+use node_tables::merge::{BlobInfoOperand, ChangeInfo, ChangeType, PerObjectOperand};
+use node_tables::{BlobInfo, ColumnFamily};
+use snapshot_format::{BlobId, Epoch};
+use test_support::rows::event;
+
+use crate::support::Outcome;
+use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT};
+
+const STATUS: &str = "status --config node.yaml --state state --n-shards 10";
+const WATCH: &str = "status --config node.yaml --state state --n-shards 10 --as-watch";
+const PUBLISH: &str = "publish --config node.yaml --to store";
+const IF_ABSENT: &str = "bootstrap --config node.yaml --peer peer --if-absent";
+const BOOTSTRAP: &str = "bootstrap --config node.yaml --peer peer";
+const REPAIR: &str = "bootstrap --config node.yaml --peer peer --replace-tables";
+const WAL_REPAIR: &str = "bootstrap --config node.yaml --peer peer --replace-tables --keep-old \
+    --wal-recovery point-in-time";
+
+const PROCEDURE: &str = "A damaged WAL";
+const DRY_RUN: &str = "--replace-tables --keep-old --wal-recovery point-in-time --dry-run";
+const DO_NOT_START: &str = "do not start the node before the repair";
+
+const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
+const OBJECTS: &str = ColumnFamily::PerObjectBlobInfo.name();
+
+/// A blob, and its object, that the fixtures do not have.
+const NEW_ID: [u8; 32] = [9; 32];
+
+fn printed(outcome: &Outcome) -> String {
+    outcome.text() + &outcome.stderr
+}
+
+/// A stopped node that agrees with its peer, and has some writes in its newest log.
+fn stopped_node() -> Host {
+    let host = Host::new(1);
+    host.unpack("healthy", "db");
+    host.copy_snapshot_to(SNAPSHOT);
+    fs::write(host.path("blob-snapshot-peers"), host.prefix() + "peer\n").expect("written");
+
+    let node = host.open("db");
+    for key in ["a", "b", "c"] {
+        node.put(key, [7; 200]).expect("written");
+    }
+    drop(node);
+    host
+}
+
+fn newest_log(host: &Host) -> PathBuf {
+    host.path("db").join(host.newest_log())
+}
+
+fn corrupt(log: PathBuf) {
+    let mut bytes = fs::read(&log).expect("a log");
+    bytes[300] ^= 1;
+    fs::write(log, bytes).expect("written");
+}
+
+fn corrupt_log(host: &Host) {
+    corrupt(newest_log(host));
+}
+
+fn delete_log(host: &Host) {
+    fs::remove_file(newest_log(host)).expect("removed");
+}
+
+fn merge(host: &Host, family: &str, operands: &[Vec<u8>]) {
+    let node = host.open("db");
+    let family = node.cf_handle(family).expect("a column family");
+    for operand in operands {
+        node.merge_cf(family, NEW_ID, operand).expect("written");
+    }
+}
+
+/// The operand for `family` that applies `change_type` to the new blob.
+fn operand(family: &str, change_type: ChangeType) -> Vec<u8> {
+    let change_info = ChangeInfo {
+        blob_id: BlobId::new(NEW_ID),
+        deletable: false,
+        epoch: Epoch(6),
+        end_epoch: Epoch(50),
+        status_event: event(1),
+    };
+    if family == OBJECTS {
+        let operand = PerObjectOperand {
+            change_type,
+            change_info,
+        };
+        return operand.encode();
+    }
+    let operand = BlobInfoOperand::ChangeStatus {
+        change_type,
+        change_info,
+    };
+    operand.encode()
+}
+
+/// Leaves a certification without its registration, as a start on a damaged WAL does.
+fn lose_registration(host: &Host, family: &str) {
+    merge(host, family, &[operand(family, ChangeType::Certify)]);
+}
+
+#[track_caller]
+fn assert_no_alarm(host: &Host, lines: &[&str]) {
+    for line in lines {
+        let text = printed(&host.run(line));
+        for words in [PROCEDURE, DO_NOT_START, "lost writes"] {
+            assert!(!text.contains(words), "{line}: {text}");
+        }
+    }
+}
+
+#[track_caller]
+fn assert_quiet_success(host: &Host, line: &str) {
+    let stderr = host.run(line).exits(0).stderr;
+    assert!(!stderr.contains("warning"), "{stderr}");
+}
+
+/// Runs the last command that `outcome` suggests.
+#[track_caller]
+fn follow(host: &Host, outcome: &Outcome) -> Outcome {
+    let text = printed(outcome);
+    let (_, rest) = text.rsplit_once("blob-snapshot bootstrap").expect(&text);
+    let (options, _) = rest.split_once('`').expect("the command ends");
+    let options = options.replace("CONFIG", "node.yaml");
+    host.run(&format!("bootstrap{options}")).exits(0)
+}
+
+#[track_caller]
+fn assert_next_step_lists_metadata(repair: &Outcome) {
+    let text = repair.text();
+    let next = text.lines().find(|line| line.starts_with("next: "));
+    assert!(next.expect(&text).contains("--missing-metadata"), "{text}");
+}
+
+#[test]
+fn lost_writes_are_not_reported_for_an_incomplete_last_record() {
+    let host = stopped_node();
+    host.tear_wal("db");
+    host.run(STATUS).exits(0);
+    assert_no_alarm(
+        &host,
+        &[
+            STATUS,
+            WATCH,
+            PUBLISH,
+            "check db --files",
+            "check db",
+            "check db --wal-recovery point-in-time",
+        ],
+    );
+}
+
+#[test]
+fn lost_writes_are_not_reported_for_the_gap_that_a_repair_leaves() {
+    let host = stopped_node();
+    delete_log(&host);
+    host.run(STATUS).exits(3);
+    host.run(WAL_REPAIR).exits(0);
+
+    let lines = [STATUS, PUBLISH, IF_ABSENT, "check db --files", "check db"];
+    assert_no_alarm(&host, &lines);
+    drop(host.open("db"));
+    assert_no_alarm(&host, &lines);
+    host.run(STATUS).exits(0);
+}
+
+#[test]
+fn lost_writes_are_not_reported_while_a_node_flushes_and_deletes_logs() {
+    let host = stopped_node();
+    let node = host.open("db");
+    std::thread::scope(|scope| {
+        let reader = scope.spawn(|| {
+            for run in 0..5 {
+                // A new state makes each run read the database.
+                assert_quiet_success(
+                    &host,
+                    &STATUS.replace("state state", &format!("state {run}")),
+                );
+            }
+        });
+        while !reader.is_finished() {
+            node.put("key", [7; 200]).expect("written");
+            node.flush().expect("flushed");
+        }
+    });
+}
+
+#[test]
+fn lost_writes_are_not_reported_for_an_operand_of_a_newer_node() {
+    let host = stopped_node();
+    // The unknown operand may have created the row that the certification needs.
+    let operands = [vec![7, 1], operand(AGGREGATE, ChangeType::Certify)];
+    merge(&host, AGGREGATE, &operands);
+
+    host.run(STATUS).exits(0);
+    assert_no_alarm(&host, &[STATUS, PUBLISH, "check db"]);
+    let repair = printed(&host.run(REPAIR).exits(0));
+    assert!(!repair.contains("--missing-metadata"), "{repair}");
+}
+
+#[test]
+fn checkpoint_with_a_corrupt_log_is_only_taken_again() {
+    let host = stopped_node();
+    host.take_checkpoint(CHECKPOINT);
+    // RocksDB has flushed before the checkpoint, so add a log to it.
+    let node = host.open("db");
+    node.put("key", [7; 400]).expect("written");
+    drop(node);
+    let log = host.path(CHECKPOINT).join(host.newest_log());
+    fs::copy(newest_log(&host), &log).expect("copied");
+    corrupt(log);
+
+    let check = format!("check {CHECKPOINT}");
+    host.run(&check).refused(3, &["take a new checkpoint"]);
+    assert_no_alarm(&host, &[&check, STATUS]);
+}
+
+#[test]
+fn commands_name_the_wal_repair_and_forbid_a_start_if_a_log_is_damaged() {
+    for damage in [corrupt_log, delete_log] {
+        let host = stopped_node();
+        damage(&host);
+        for line in [
+            STATUS,
+            WATCH,
+            PUBLISH,
+            IF_ABSENT,
+            BOOTSTRAP,
+            "check db --files",
+            "check db",
+            "check db --missing-metadata",
+            "check db --wal-recovery point-in-time",
+            "digest db",
+            "invalid-blobs db --all -o list",
+        ] {
+            let text = printed(&host.run(line));
+            for words in [PROCEDURE, DRY_RUN, DO_NOT_START] {
+                assert!(text.contains(words), "{line}: {text}");
+            }
+            for words in ["Wrong tables", "can still start"] {
+                assert!(!text.contains(words), "{line}: {text}");
+            }
+        }
+        host.run(REPAIR)
+            .refused(3, &[PROCEDURE, "--dry-run", DO_NOT_START]);
+    }
+}
+
+#[test]
+fn printed_commands_repair_a_damaged_log() {
+    for damage in [corrupt_log, delete_log] {
+        let host = stopped_node();
+        damage(&host);
+        let status = host.run(&format!("{STATUS} --textfile node.prom"));
+        let metrics = fs::read_to_string(host.path("node.prom")).expect("a textfile");
+        assert!(metrics.contains("{status=\"unchecked\"} 1"), "{metrics}");
+        host.run(WATCH).exits(3);
+
+        let dry_run = follow(&host, &status.exits(3));
+        assert!(dry_run.text().contains(DO_NOT_START), "{dry_run:?}");
+        let repair = follow(&host, &dry_run);
+        assert_next_step_lists_metadata(&repair);
+        assert!(!printed(&repair).contains(DO_NOT_START), "{repair:?}");
+        host.run(STATUS).exits(0);
+    }
+}
+
+#[test]
+fn failed_repair_of_a_damaged_log_forbids_a_start() {
+    let host = stopped_node();
+    corrupt_log(&host);
+    fs::create_dir(host.path("db.old")).expect("created");
+    let from_file =
+        "restore peer.bin --db db --replace-tables --keep-old --wal-recovery point-in-time";
+    for line in [WAL_REPAIR, from_file] {
+        for option in ["", " --dry-run"] {
+            host.run(&format!("{line}{option}"))
+                .refused(3, &["already exists", DO_NOT_START]);
+        }
+    }
+}
+
+#[test]
+fn status_prints_no_start_for_a_damaged_node_that_differs_or_has_no_snapshot() {
+    let host = stopped_node();
+    corrupt_log(&host);
+    let assert_advice = |verdict: &str| {
+        let text = host.run(STATUS).exits(1).text();
+        assert!(text.contains(verdict), "{text}");
+        assert!(!text.contains("systemctl start"), "{text}");
+        let last_line = text.lines().last().expect("a line");
+        for words in [DRY_RUN, DO_NOT_START] {
+            assert!(last_line.contains(words), "{text}");
+        }
+    };
+
+    fs::remove_file(host.path(SNAPSHOT)).expect("removed");
+    assert_advice("is behind");
+
+    host.unpack("behind", "other");
+    host.run("create --db other --epoch 6 --framing sealed -o wrong.bin")
+        .exits(0);
+    fs::rename(host.path("wrong.bin"), host.path(SNAPSHOT)).expect("moved");
+    assert_advice("differs");
+}
+
+#[test]
+fn status_keeps_failing_if_the_node_starts_on_a_log_that_was_seen_damaged() {
+    for damage in [corrupt_log, delete_log] {
+        let host = stopped_node();
+        damage(&host);
+        host.run(STATUS).exits(3);
+        drop(host.open("db"));
+        host.run("check db --files").exits(0);
+
+        host.run(STATUS).exits(3);
+        let status = host.run(STATUS).refused(3, &["has started since", DRY_RUN]);
+        let dry_run = follow(&host, &status);
+        assert_next_step_lists_metadata(&follow(&host, &dry_run));
+        host.run(STATUS).exits(0);
+    }
+}
+
+#[test]
+fn status_passes_again_if_a_missing_log_is_put_back() {
+    let host = stopped_node();
+    let log = newest_log(&host);
+    fs::rename(&log, host.path("saved")).expect("moved");
+    host.run(STATUS).exits(3);
+
+    fs::rename(host.path("saved"), log).expect("moved");
+    assert_quiet_success(&host, STATUS);
+    drop(host.open("db"));
+    assert_quiet_success(&host, STATUS);
+}
+
+#[test]
+fn commands_name_the_wal_repair_for_an_operand_without_a_row() {
+    for is_running in [false, true] {
+        let host = stopped_node();
+        lose_registration(&host, AGGREGATE);
+        let _node = is_running.then(|| host.open("db"));
+
+        // No run may save a result that hides the row from the next run.
+        for line in [
+            STATUS,
+            STATUS,
+            PUBLISH,
+            "check db --allow-live",
+            "check db --missing-metadata",
+            "invalid-blobs db --all -o list",
+        ] {
+            let stderr = host.run(line).refused(3, &[PROCEDURE, DRY_RUN]).stderr;
+            assert!(!stderr.contains("newer software"), "{line}: {stderr}");
+        }
+    }
+}
+
+#[test]
+fn check_names_the_wal_repair_if_only_one_table_has_kept_a_write() {
+    let host = stopped_node();
+    merge(&host, OBJECTS, &[operand(OBJECTS, ChangeType::Register)]);
+    let stderr = host.run("check db").exits(1).stderr;
+    assert!(stderr.contains(DRY_RUN), "{stderr}");
+}
+
+#[test]
+fn repair_without_wal_option_handles_lost_metadata_after_an_operand_without_a_row() {
+    for family in [AGGREGATE, OBJECTS] {
+        let host = stopped_node();
+        lose_registration(&host, family);
+        // The flag has survived, but the metadata has not.
+        let flag = BlobInfoOperand::MarkMetadataStored(true);
+        merge(&host, AGGREGATE, &[flag.encode()]);
+
+        // The operator may see only the output of a repeated repair.
+        for _ in 0..2 {
+            assert_next_step_lists_metadata(&host.run(REPAIR).exits(0));
+        }
+
+        let node = host.open("db");
+        let aggregate = node.cf_handle(AGGREGATE).expect("a column family");
+        if let Some(row) = node.get_cf(aggregate, NEW_ID).expect("read") {
+            let row = BlobInfo::decode(&row).expect("a row");
+            let mut without_flag = row;
+            without_flag.set_metadata_stored(false);
+            assert_eq!(row, without_flag, "{family}");
+        }
+    }
+}
+
+#[test]
+fn missing_metadata_check_says_what_its_all_clear_rests_on() {
+    let host = stopped_node();
+    let stderr = host.run("check db --missing-metadata").exits(0).stderr;
+    for words in ["according to the node's flags", "can be wrong if"] {
+        assert!(stderr.contains(words), "{stderr}");
+    }
+}
