@@ -11,15 +11,18 @@ use std::process::{self, Child, ChildStdout, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
-use node_tables::ColumnFamily;
 use node_tables::merge::ChangeType;
+use node_tables::{ColumnFamily, NodeStatus};
 use rocksdb::WriteBatch;
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 
 use self::Action::{Flush, Wait, Write};
 use super::commands::Command;
 use super::judge::Violations;
-use super::node_writes::{has_metadata_flag, store_new_metadata, store_slivers};
+use super::node_writes::{
+    certify_new_blobs, has_metadata_flag, register_new_blobs, store_new_metadata, store_slivers,
+    upload_new_blobs,
+};
 use super::supervise::{Exit, Fault, Run, THIS_BINARY};
 use super::syscalls::Class;
 use super::worker::Worker;
@@ -44,10 +47,22 @@ pub(crate) enum Action {
     StoreMetadata,
     /// Deletes a blob's metadata.
     DeleteMetadata,
+    /// Registers some new blobs, unless the node has handled these events.
+    Register,
+    /// Stores the metadata and slivers of those blobs.
+    Upload,
+    /// Certifies those blobs, unless the node has handled these events.
+    Certify,
+    /// Ends a recovery.
+    Activate,
     /// Flushes all memtables.
     Flush,
     /// Flushes only the primary slivers, so that the present log is still needed.
     FlushPrimary,
+    /// Flushes only the table of objects.
+    FlushObjects,
+    /// Flushes only the tables that a repair replaces.
+    FlushTables,
     /// Stores a blob's metadata, and flushes only the table that records this.
     FlushMetadataFlag,
     /// Deletes a blob's metadata, and flushes that, but not the table that records it.
@@ -279,7 +294,13 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
             Action::Store => store_slivers(&mut tables)?,
             Action::StoreMetadata => store_new_metadata(&tables)?,
             Action::DeleteMetadata => delete_some_metadata(&tables)?,
+            Action::Register => register_new_blobs(&mut tables)?,
+            Action::Upload => upload_new_blobs(&mut tables)?,
+            Action::Certify => certify_new_blobs(&mut tables)?,
+            Action::Activate => tables.set_status(NodeStatus::Active)?,
             Flush => tables.flush(tables.families())?,
+            Action::FlushObjects => tables.flush([ColumnFamily::PerObjectBlobInfo.name()])?,
+            Action::FlushTables => tables.flush(ColumnFamily::ALL.map(ColumnFamily::name))?,
             Action::FlushPrimary => {
                 let [primary_slivers, ..] = of_shard(0);
                 tables.flush([primary_slivers])?;

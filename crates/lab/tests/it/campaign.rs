@@ -25,6 +25,13 @@ const FORGETFUL: &str = r#"#!/bin/sh
 [ "$1" != restore ] || rm -f db/*.log
 "#;
 
+/// A program whose repair does not say how to find lost metadata.
+const RETICENT: &str = r#"#!/bin/sh
+[ "$1" = bootstrap ] || exec "$REAL" "$@"
+result=$("$REAL" "$@") || exit
+echo "$result" | sed 's/^next:.*/next: start the node/'
+"#;
+
 /// The real `blob-snapshot`, which is built beside the programs of this crate.
 fn real() -> PathBuf {
     Path::new(env!("CARGO_BIN_EXE_fault-injection")).with_file_name("blob-snapshot")
@@ -119,7 +126,22 @@ fn fault_injection_detects_a_command_that_reports_success_without_an_output_file
 fn node_can_still_start_after_random_sequences_of_commands() {
     let count = sweep::size("--count=12", "--count=100");
     let output = campaign(&real(), &["sequences", count]);
-    assert_eq!(output.status.code(), Some(0), "{}", text(&output));
+    let text = text(&output);
+    assert_eq!(output.status.code(), Some(0), "{text}");
+    assert!(text.contains("led to a complete repair"), "{text}");
+}
+
+#[test]
+fn random_sequences_detect_a_repair_that_hides_lost_metadata() {
+    let dir = tempfile::tempdir().unwrap();
+    let program = script(dir.path(), RETICENT);
+    let output = campaign(&program, &["sequences", "--count=4"]);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let text = text(&output);
+    assert!(
+        text.contains("AdviceLeadsToRepair: no command has shown"),
+        "{text}"
+    );
 }
 
 #[test]

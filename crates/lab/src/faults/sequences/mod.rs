@@ -5,15 +5,19 @@
 //! - `step` derives the steps from a seed, and `play` carries them out.
 //! - `observe` examines the database after each step, with RocksDB and `blob-snapshot`.
 //! - `advice` finds error messages that tell the operator to discard a usable database.
+//! - `incident` ends a sequence with lost writes, and `operator` follows the messages about them.
 //! - `rules` decides whether a step has broken a rule, such as "no sliver is lost".
 
 mod advice;
+mod incident;
 mod observe;
+mod operator;
 mod play;
 mod rules;
 mod step;
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::path::PathBuf;
 use std::thread;
 use std::time::Instant;
@@ -21,6 +25,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result};
 use clap::Args;
 
+use self::incident::{Ending, Incident};
 use self::play::{Player, Setup};
 use self::rules::Rule;
 use super::fixtures::Fixtures;
@@ -44,6 +49,33 @@ pub(crate) struct Options {
     dir: Option<PathBuf>,
 }
 
+/// How a sequence has ended.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Played {
+    Broke(Rule),
+    /// The steps have left no node that starts, so there was no incident.
+    WithoutIncident,
+    Repaired,
+    /// No command could see the damage of the incident.
+    Unseen {
+        lacks_metadata: bool,
+    },
+}
+
+impl Played {
+    fn describe(self) -> String {
+        match self {
+            Self::Broke(rule) => format!("broke the rule {rule:?}"),
+            Self::WithoutIncident => "ended without a node that could lose writes".to_owned(),
+            Self::Repaired => "lost writes, and the messages led to a complete repair".to_owned(),
+            Self::Unseen { lacks_metadata } => format!(
+                "lost writes that no command could see, {} metadata of certified blobs",
+                if lacks_metadata { "with" } else { "without" }
+            ),
+        }
+    }
+}
+
 /// Plays the sequences. Returns `true` if none broke a rule.
 pub(crate) fn run(options: &Options) -> Result<bool> {
     let start = Instant::now();
@@ -58,34 +90,30 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
     } else {
         thread::available_parallelism()?.get()
     };
-    let broken_rules = crate::in_parallel(threads, options.count, |thread, number| {
+    let results = crate::in_parallel(threads, options.count, |thread, number| {
         let seed = options.seed.wrapping_add(number as u64);
         let played = play_seed(&worker(thread)?, &setup, seed, options.verbose);
         played.with_context(|| format!("seed {seed}"))
     })?;
 
-    let mut count_by_rule = BTreeMap::new();
-    for rule in broken_rules.into_iter().flatten() {
-        *count_by_rule.entry(rule).or_insert(0) += 1;
+    let mut counts = BTreeMap::new();
+    for &result in &results {
+        *counts.entry(result).or_insert(0) += 1;
     }
-    for (rule, count) in &count_by_rule {
-        println!("{count} broke the rule {rule:?}");
+    for (result, count) in counts {
+        println!("{count} {}", result.describe());
     }
     let seconds = start.elapsed().as_secs_f64();
     println!("{} sequences in {seconds:.0} s", options.count);
     if options.verbose {
         println!("the directory is {}", dir.keep().join("0/case").display());
     }
-    Ok(count_by_rule.is_empty())
+    let has_violation = |result: &Played| matches!(result, Played::Broke(_));
+    Ok(!results.iter().any(has_violation))
 }
 
-/// Plays the sequence of `seed` up to the first step that breaks a rule, and returns that rule.
-fn play_seed(
-    worker: &Worker<'_>,
-    setup: &Setup,
-    seed: u64,
-    is_verbose: bool,
-) -> Result<Option<Rule>> {
+/// Plays the sequence of `seed` up to the first step that breaks a rule.
+fn play_seed(worker: &Worker<'_>, setup: &Setup, seed: u64, is_verbose: bool) -> Result<Played> {
     let steps = step::sequence(seed);
     let player = Player::new(worker, setup)?;
     let mut before = setup.first_state.clone();
@@ -104,14 +132,32 @@ fn play_seed(
         }
 
         if let Some((rule, details)) = rules::judge(step, run.as_ref(), &before, &after) {
-            println!(
-                "violation: {rule:?}: {details}\n  after {:?}\n  again: cargo xtask faults \
-                 sequences --seed {seed} --count 1 --verbose",
-                &steps[..=number]
-            );
-            return Ok(Some(rule));
+            return Ok(violation(rule, &details, &&steps[..=number], seed));
         }
         before = after;
     }
-    Ok(None)
+
+    if !before.node_starts() {
+        return Ok(Played::WithoutIncident);
+    }
+    let incident = Incident::of_seed(seed);
+    Ok(match incident.play(worker, is_verbose)? {
+        Ending::Repaired => Played::Repaired,
+        Ending::Unseen { lacks_metadata } => Played::Unseen { lacks_metadata },
+        Ending::Misled(details) => violation(
+            Rule::AdviceLeadsToRepair,
+            &details,
+            &(steps, incident),
+            seed,
+        ),
+    })
+}
+
+/// Prints that the `steps` of `seed` have broken a `rule`.
+fn violation(rule: Rule, details: &str, steps: &impl Debug, seed: u64) -> Played {
+    println!(
+        "violation: {rule:?}: {details}\n  after {steps:?}\n  again: cargo xtask faults sequences \
+         --seed {seed} --count 1 --verbose"
+    );
+    Played::Broke(rule)
 }

@@ -9,8 +9,9 @@ use std::process::Command;
 use std::{fs, io};
 
 use anyhow::{Context as _, Result, ensure};
-use node_tables::NodeStatus;
+use node_tables::{BlobInfo, NodeStatus};
 use rocksdb::IteratorMode;
+use snapshot_format::BlobId;
 use snapshot_store::Db;
 
 use crate::faults::node_writes::has_metadata_flag;
@@ -135,15 +136,31 @@ pub(super) fn find_obstacle_to_recovery(worker: &Worker<'_>) -> Result<Option<St
             return Ok(Some(format!("shard {shard} counts as filled")));
         }
     }
-    for blob_id in node.blobs(has_metadata_flag)? {
-        if node.get(METADATA, blob_id.as_ref())?.is_none() {
-            return Ok(Some(format!("the metadata of {blob_id} counts as stored")));
-        }
-    }
-    Ok(None)
+    find_false_flag(&node)
 }
 
-fn read_slivers(node: &Tables) -> Result<BTreeSet<u64>> {
+/// Describes a blob whose flag `is_metadata_stored` claims metadata that the node lacks.
+pub(super) fn find_false_flag(node: &Tables) -> Result<Option<String>> {
+    let blobs = blobs_without_metadata(node, has_metadata_flag)?;
+    let describe = |blob_id| format!("the metadata of {blob_id} counts as stored");
+    Ok(blobs.first().map(describe))
+}
+
+/// The blobs that have no metadata, out of those whose aggregate rows satisfy `predicate`.
+pub(super) fn blobs_without_metadata(
+    node: &Tables,
+    predicate: impl Fn(&BlobInfo) -> bool,
+) -> Result<Vec<BlobId>> {
+    let mut blobs = Vec::new();
+    for blob_id in node.blobs(predicate)? {
+        if node.get(METADATA, blob_id.as_ref())?.is_none() {
+            blobs.push(blob_id);
+        }
+    }
+    Ok(blobs)
+}
+
+pub(super) fn read_slivers(node: &Tables) -> Result<BTreeSet<u64>> {
     let mut slivers = BTreeSet::new();
     for name in node.families() {
         if !name.ends_with("-slivers") {

@@ -17,6 +17,7 @@ use snapshot_file::SnapshotReader;
 
 use super::advice::replace_current;
 use super::observe::{files_in, is_wal_file, open_copy, status};
+use super::operator;
 use super::rules::State;
 use super::step::{Mishap, MishapKind, Phase, Restore, Step};
 use crate::faults::node_writes::shrink;
@@ -63,6 +64,7 @@ impl Setup {
 
         shrink(&worker.fixtures.dir.join("db"))?;
         add_agreeing_snapshot(worker)?;
+        operator::publish_snapshots(worker.fixtures)?;
         reset(worker)?;
         let first_state = State::observe(worker)?;
         ensure!(first_state.status.is_ok(), "{:?}", first_state.status);
@@ -279,7 +281,7 @@ impl<'a> Player<'a> {
 
         // Let `status` cache a result now, to test that the cached result does not hide the damage.
         let _ = status(self.worker)?;
-        match self.logs_with_records()?.first() {
+        match logs_with_records(&self.db)?.first() {
             Some(oldest) if is_truncated => truncate_log(oldest),
             Some(oldest) => corrupt_log(oldest),
             None => Ok(()),
@@ -287,21 +289,10 @@ impl<'a> Player<'a> {
     }
 
     fn corrupt_newest_wal(&self) -> Result<()> {
-        match self.logs_with_records()?.last() {
+        match logs_with_records(&self.db)?.last() {
             Some(newest) => corrupt_log(newest),
             None => Ok(()),
         }
-    }
-
-    /// The WAL files that are not empty, oldest first.
-    fn logs_with_records(&self) -> Result<Vec<PathBuf>> {
-        let mut logs = Vec::new();
-        for file in files_in(&self.db)? {
-            if is_wal_file(&file) && fs::metadata(&file)?.len() > 0 {
-                logs.push(file);
-            }
-        }
-        Ok(logs)
     }
 
     fn damage_table(&self, choice: usize, is_truncated: bool) -> Result<()> {
@@ -337,8 +328,19 @@ impl<'a> Player<'a> {
     }
 }
 
+/// The WAL files of `db` that are not empty, oldest first.
+pub(super) fn logs_with_records(db: &Path) -> Result<Vec<PathBuf>> {
+    let mut logs = Vec::new();
+    for file in files_in(db)? {
+        if is_wal_file(&file) && fs::metadata(&file)?.len() > 0 {
+            logs.push(file);
+        }
+    }
+    Ok(logs)
+}
+
 /// Overwrites some bytes in the middle of a log.
-fn corrupt_log(path: &Path) -> Result<()> {
+pub(super) fn corrupt_log(path: &Path) -> Result<()> {
     let log = File::options().write(true).open(path)?;
     let middle = log.metadata()?.len() / 2;
     Ok(log.write_all_at(b"XXXX", middle)?)

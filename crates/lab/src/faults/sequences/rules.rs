@@ -51,6 +51,10 @@ pub(super) enum Rule {
     WalIsKept,
     /// If a restore creates `db.old`, its output mentions that directory.
     OldDatabaseIsNamed,
+    /// If any command has seen lost writes, an operator who follows only the messages ends with a
+    /// node that starts, has the slivers of all intact logs, has no false flag `is_metadata_stored`
+    /// and passes `status`. That operator has been shown each certified blob without metadata.
+    AdviceLeadsToRepair,
 }
 
 /// The state of the directory between two steps.

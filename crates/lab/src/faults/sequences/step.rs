@@ -226,6 +226,6 @@ fn random_mishap(rng: &mut ChaCha8Rng, kinds: &[MishapKind], phases: &[Phase]) -
     }
 }
 
-fn choose<T: Copy>(rng: &mut ChaCha8Rng, choices: &[T]) -> T {
+pub(super) fn choose<T: Copy>(rng: &mut ChaCha8Rng, choices: &[T]) -> T {
     *choices.choose(rng).expect("no list of choices is empty")
 }
