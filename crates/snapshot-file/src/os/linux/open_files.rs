@@ -4,12 +4,17 @@
 //! differ in a container. Neither can the manifest's inode, because a copy made with `cp -al`
 //! shares it.
 
+use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::iter;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2, readlinkat};
+
+use super::is_same_file;
+use crate::filesystem::{MAX_SYMLINKS, is_same, parent};
 
 /// Whether the process has the database in `dir` open for writing.
 pub(super) fn writes_database(pid: u32, dir: &Path) -> bool {
@@ -29,7 +34,7 @@ fn is_in(dir: &Path, file: &OpenFile, files: &[OpenFile]) -> bool {
 }
 
 /// Whether the process opened its database in `dir`, wherever `manifest` is now. RocksDB goes on
-/// creating and deleting files at the original path, which only its `LOG` still shows.
+/// creating and deleting files at the original path.
 fn was_moved_from(dir: &Path, manifest: &OpenFile, files: &[OpenFile], pid: u32) -> bool {
     // A backup program writes copies of the manifest and of `LOG`, but locks no `LOCK`.
     if !files
@@ -39,13 +44,33 @@ fn was_moved_from(dir: &Path, manifest: &OpenFile, files: &[OpenFile], pid: u32)
         return false;
     }
 
-    // The database's own `LOG` has moved with the manifest, or has stayed behind.
+    if holds_directory(dir, files) {
+        return true;
+    }
+
+    // The directory itself may be gone. If it was deleted, the manifest's path still names it.
+    let manifest_dir = manifest.path.parent();
+    if manifest_dir.is_some_and(|path| leads_to(dir, path, pid)) {
+        return true;
+    }
+
+    // If it was renamed, only the `LOG` next to the manifest has the original path.
     files
         .iter()
         .filter(|file| file.is_writable("LOG"))
-        .filter(|log| log.path.parent() == manifest.path.parent() || is_in(dir, log, files))
+        .filter(|log| log.path.parent() == manifest_dir)
         .filter_map(database_path_in)
         .any(|path| leads_to(dir, &path, pid))
+}
+
+/// Whether `files` have `dir` as RocksDB does: open once for the database, and once more for its
+/// column families. A program that only lists or syncs the directory opens it once.
+fn holds_directory(dir: &Path, files: &[OpenFile]) -> bool {
+    let Ok(dir) = fs::metadata(dir) else {
+        return false;
+    };
+    let opened = files.iter().flat_map(|file| fs::metadata(&file.descriptor));
+    opened.filter(|file| is_same_file(file, &dir)).count() >= 2
 }
 
 /// Reads the path of the database from the header of RocksDB's `LOG`.
@@ -68,32 +93,36 @@ fn database_path_in(log: &OpenFile) -> Option<PathBuf> {
 
 /// Whether `path` leads the process to `dir`, or will do so once `dir` is created.
 fn leads_to(dir: &Path, path: &Path, pid: u32) -> bool {
-    if has_inode(dir, metadata_for_process(path, pid)) {
-        return true;
+    let metadata = |path: &Path| open_for_process(path, OFlags::empty(), pid)?.metadata();
+    if dir.exists() {
+        return has_inode(dir, metadata(path));
     }
-    let (Some(dir_parent), Some(path_parent)) = (dir.parent(), path.parent()) else {
-        return false;
+
+    // `path` may be a symlink that dangles until `dir` is created.
+    let follow = |link: &PathBuf| {
+        let opened = open_for_process(link, OFlags::NOFOLLOW, pid).ok()?;
+        let target = readlinkat(opened, "", Vec::new()).ok()?;
+        Some(parent(link).join(OsStr::from_bytes(target.as_bytes())))
     };
-    !dir.exists()
-        && dir.file_name() == path.file_name()
-        && has_inode(dir_parent, metadata_for_process(path_parent, pid))
+    iter::successors(Some(path.to_path_buf()), follow)
+        .take(MAX_SYMLINKS)
+        .filter(|step| step.file_name() == dir.file_name())
+        .any(|step| has_inode(parent(dir), metadata(parent(&step))))
 }
 
 /// Resolves `path` as the process would: with its working directory, its root and its mounts.
-fn metadata_for_process(path: &Path, pid: u32) -> io::Result<Metadata> {
+fn open_for_process(path: &Path, flags: OFlags, pid: u32) -> io::Result<File> {
     let root = File::open(format!("/proc/{pid}/root"))?;
-    let absolute = fs::read_link(format!("/proc/{pid}/cwd"))?.join(path);
-    let flags = OFlags::PATH | OFlags::CLOEXEC;
-    let opened = openat2(root, absolute, flags, Mode::empty(), ResolveFlags::IN_ROOT)?;
-    File::from(opened).metadata()
+    let mut absolute = fs::read_link(format!("/proc/{pid}/cwd"))?;
+    // This drops a trailing slash, which would override `NOFOLLOW`.
+    absolute.extend(path.components());
+    let flags = flags | OFlags::PATH | OFlags::CLOEXEC;
+    Ok(openat2(root, absolute, flags, Mode::empty(), ResolveFlags::IN_ROOT)?.into())
 }
 
 /// Whether `dir` is the file that `other` describes.
 fn has_inode(dir: &Path, other: io::Result<Metadata>) -> bool {
-    let (Ok(dir), Ok(other)) = (fs::metadata(dir), other) else {
-        return false;
-    };
-    (dir.dev(), dir.ino()) == (other.dev(), other.ino())
+    is_same(fs::metadata(dir), other)
 }
 
 /// A file that some process has open.
@@ -116,11 +145,11 @@ impl OpenFile {
         fs::symlink_metadata(&self.descriptor).is_ok_and(|link| !link.permissions().readonly())
     }
 
-    /// Whether the process `pid`, which has this file open, holds a lock on it.
+    /// Whether the process `pid`, which has this file open, holds RocksDB's kind of lock on it.
     fn is_locked(&self, pid: u32) -> bool {
         let number = self.descriptor.file_name().unwrap_or_default().display();
         let info = fs::read_to_string(format!("/proc/{pid}/fdinfo/{number}"));
-        info.is_ok_and(|info| info.contains("\nlock:"))
+        info.is_ok_and(|info| info.contains(" POSIX "))
     }
 }
 

@@ -35,6 +35,7 @@ use crate::restore::logs;
 use crate::restore::options::RestoreOptions;
 use crate::restore::report::{Action, RestoreWarning};
 use crate::restore::state;
+use crate::restore::target_lock::require_no_writer;
 use crate::restore::workdir::staging::{OLD, Staging};
 use crate::rocks::{Db, limit_open_files, options_with};
 use node_tables::AnyFamily;
@@ -141,7 +142,8 @@ impl<'a> WorkingCopy<'a> {
         warnings: &[RestoreWarning],
         progress: &Progress,
     ) -> Result<bool, RestoreError> {
-        // If a log has changed its length, a node is running in spite of the lock.
+        // A node may be running in spite of the lock. Its open files or a changed log show that.
+        require_no_writer(&self.target.path)?;
         self.target.wal.lengths.require_unchanged(staging.lock())?;
         let Some(cuts) = self.target.wal.cuts() else {
             return self.move_and_switch(staging, record, warnings, progress);

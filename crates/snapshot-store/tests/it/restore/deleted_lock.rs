@@ -51,6 +51,8 @@ fn restore_detects_a_running_node_even_if_its_files_were_moved_aside() {
         ("mv db broken", false),
         ("rm -r db && mkdir db", false),
         ("mv db broken && mv backup db", true),
+        (": > db/LOG && mkdir broken && mv db/* broken", false),
+        (": > db/LOG && rm -r db", false),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let file = snapshot(dir.path());
@@ -79,6 +81,41 @@ fn restore_detects_a_running_node_even_if_its_files_were_moved_aside() {
     }
 }
 
+#[cfg(all(target_os = "linux", not(portable_os)))]
+#[test]
+fn restore_detects_a_running_node_whose_symlink_leads_to_the_new_directory() {
+    use std::os::unix::fs::symlink;
+
+    let dir = tempfile::tempdir().unwrap();
+    let file = snapshot(dir.path());
+    let [link, db, other] = ["link", "db", "other"].map(|name| dir.path().join(name));
+    let plan_for = |target| {
+        let source = Source::open(std::slice::from_ref(&file)).unwrap();
+        Plan::new(source, target, &options(false)).unwrap()
+    };
+    fs::create_dir(&db).unwrap();
+    symlink("db", &link).unwrap();
+    let node = create_database(&link);
+    fs::rename(&db, dir.path().join("broken")).unwrap();
+
+    let error = plan_for(&db).require_clear().unwrap_err().to_string();
+    assert!(error.contains("is in use by process"), "{error}");
+    assert!(!db.exists());
+
+    // The symlink changes only after the restore has examined its target.
+    let progress = Progress::new();
+    let tables = plan_for(&other).build(&progress).unwrap();
+    let built = tables.build_aggregate(&progress).unwrap();
+    fs::remove_file(&link).unwrap();
+    symlink("other", &link).unwrap();
+    let error = built.install(&progress).unwrap_err().to_string();
+    assert!(error.contains("is in use by process"), "{error}");
+    assert!(!other.join("CURRENT").exists());
+
+    drop(node);
+    restored(&file, &db, &options(false)).unwrap();
+}
+
 #[test]
 fn repair_does_not_mistake_a_hard_linked_copy_for_the_database_of_a_running_node() {
     let dir = tempfile::tempdir().unwrap();
@@ -102,6 +139,8 @@ fn repair_accepts_a_database_without_a_lock_file_even_while_a_backup_reads_it() 
     node_database(&db);
     fs::remove_file(db.join("LOCK")).unwrap();
 
+    // The backup program has a RocksDB database of its own.
+    let _index = create_database(&dir.path().join("index"));
     let mut open_files = vec![File::open(&db).unwrap()];
     for name in names(&db) {
         open_files.push(File::open(db.join(name)).unwrap());
