@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-use rustix::fs::{Access, CWD, OFlags, RenameFlags, access};
+use rustix::fs::{Access, AtFlags, CWD, OFlags, RenameFlags, access, accessat};
 use rustix::io::Errno;
 
 use crate::os;
@@ -26,7 +26,14 @@ pub fn require_writable_dir(path: &Path) -> io::Result<()> {
     if !path.metadata()?.is_dir() {
         return Err(io::ErrorKind::NotADirectory.into());
     }
-    Ok(access(path, Access::WRITE_OK | Access::EXEC_OK)?)
+
+    let needed = Access::WRITE_OK | Access::EXEC_OK;
+    match access(path, needed) {
+        // `access` ignores the capabilities of an ordinary user. The call that respects them comes
+        // second, because old seccomp profiles forbid it.
+        Err(Errno::ACCESS) => Ok(accessat(CWD, path, needed, AtFlags::EACCESS)?),
+        result => Ok(result?),
+    }
 }
 
 /// Calls `make` with one directory after another until it succeeds, and returns its result and that
@@ -70,8 +77,8 @@ pub fn is_lasting(error: &io::Error) -> bool {
     )
 }
 
-/// Whether `error` is a failure of the disk or the system, such as EIO, which says nothing about
-/// the file. Other errors show that the file is absent, inaccessible or unusable.
+/// Whether `error` is a failure of the disk or the system, such as EIO or ESTALE, which says
+/// nothing about the file. Other errors show that the file is absent, inaccessible or unusable.
 #[doc(hidden)]
 #[must_use]
 pub fn is_io_failure(error: &io::Error) -> bool {
@@ -81,12 +88,8 @@ pub fn is_io_failure(error: &io::Error) -> bool {
         error.kind(),
         InvalidData | InvalidFilename | InvalidInput | IsADirectory
     );
-    // `LOOP` is a broken symlink, and NFS reports a removed file as `STALE`.
-    let is_gone = matches!(
-        Errno::from_io_error(error),
-        Some(Errno::LOOP | Errno::STALE)
-    );
-    !is_lasting(error) && !is_unusable && !is_gone
+    let is_symlink_loop = Errno::from_io_error(error) == Some(Errno::LOOP);
+    !is_lasting(error) && !is_unusable && !is_symlink_loop
 }
 
 /// Makes the entries of the directory `path` durable, if its file system can sync directories.

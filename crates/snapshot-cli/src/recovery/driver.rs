@@ -292,7 +292,9 @@ impl<'a> Recovery<'a> {
             wording::before_download(self.request, plan.preflight(), &self.missing_marks);
         self.warn(warnings);
         self.warn(target::unwritable_snapshots(plan.preflight()));
-        self.warn(target::occupied_backup_path(plan.preflight()));
+        if self.request.options.replace_tables {
+            self.warn(target::possible_obstacles(plan.preflight()));
+        }
         Ok(())
     }
 

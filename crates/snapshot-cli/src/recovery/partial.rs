@@ -1,10 +1,8 @@
 //! The partial file of a download, from which an interrupted run resumes.
 
-use std::io;
+use std::fs::File;
+use std::io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
 use std::path::{Path, PathBuf};
-
-use rustix::fs::{Access, access};
-use rustix::io::Errno;
 
 use crate::advice::hint::advice_on_access;
 use crate::error::{CliError, FailureKind, Result};
@@ -20,13 +18,13 @@ pub(super) fn partial_path(output: &Path) -> PathBuf {
 /// can happen after a run with sudo.
 pub(crate) fn require_resumable(output: &Path) -> Result<()> {
     let part = partial_path(output);
-    match access(&part, Access::READ_OK | Access::WRITE_OK) {
-        Err(errno @ (Errno::ACCESS | Errno::ROFS)) => Err(CliError::new(
-            FailureKind::Transport,
-            io::Error::from(errno),
-        )
-        .context(format_args!("cannot resume {}", part.display()))
-        .advise(advice_on_access(&part, errno.kind()))),
+    match File::options().read(true).write(true).open(&part) {
+        Err(error) if matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem) => {
+            let advice = advice_on_access(&part, error.kind());
+            Err(CliError::new(FailureKind::Transport, error)
+                .context(format_args!("cannot resume {}", part.display()))
+                .advise(advice))
+        }
         // Usually the file does not exist. The download reports any other error.
         _ => Ok(()),
     }

@@ -1,5 +1,6 @@
 //! Locks the database's directory, and checks what depends on the host: its disk and its owner.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{self, Path, PathBuf};
 use std::{fs, iter};
@@ -14,7 +15,7 @@ use crate::advice::mount;
 use crate::advice::verbatim::suggested;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
-use crate::output::Escaped;
+use crate::output::{Escaped, one_line};
 
 const ROOT_ID: u32 = 0;
 
@@ -101,14 +102,16 @@ pub(super) fn unwritable_snapshots(preflight: &Preflight) -> Option<Warning> {
     Some(Warning::with_action(problem, action))
 }
 
-/// Warns if the path for the backup of `--keep-old` is taken. This is not an error, because no
-/// backup is made if the database already has the snapshot's tables. Only the download shows that.
-pub(super) fn occupied_backup_path(preflight: &Preflight) -> Option<Warning> {
-    let backup = preflight.kept().filter(|backup| backup.exists())?;
-    Some(Warning::from(format!(
-        "{} already exists, so the repair fails if it has anything to change: move it aside",
-        Escaped(backup.display())
-    )))
+/// Warns of each obstacle that stops a repair only if it has work to do. These are not errors,
+/// because only the download shows whether the database already has the snapshot's tables.
+pub(super) fn possible_obstacles(preflight: &Preflight) -> Vec<Warning> {
+    // The installation and the backup may both have found the same unreadable file.
+    let findings = preflight.work_findings().iter();
+    let obstacles: BTreeSet<String> = findings.map(|finding| one_line(finding)).collect();
+    obstacles
+        .iter()
+        .map(|obstacle| format!("the repair fails if it has anything to change: {obstacle}").into())
+        .collect()
 }
 
 /// Warns if a new database in `db` will belong to root by accident. A database gets the owner of

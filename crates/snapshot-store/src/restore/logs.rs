@@ -9,19 +9,18 @@
 //! on the restore ignores a cancellation, and each of its errors reports the cut.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use rocksdb_logs::Cut;
-use rustix::fs::{Access, access};
-use rustix::io::Errno;
 use snapshot_file::Progress;
 use snapshot_file::filesystem::{self, Owner};
 
 use super::error::{Finding, Obstacle, RestoreError, cannot};
 use super::target_lock::TargetLock;
+use crate::database::unreadable;
 use crate::files::{copy_file, if_exists, logs_in, name_before_restore};
 
 /// Syncs the logs of the locked database. Otherwise a power failure after the switch could corrupt
@@ -81,8 +80,12 @@ pub(super) fn find_obstacle_to_cuts(cuts: &[Cut]) -> Option<Finding> {
 
         // `detach_from_backups` replaces a hard-linked log by this user's own copy.
         let is_hard_linked = fs::metadata(log).is_ok_and(|metadata| metadata.nlink() > 1);
-        if !is_hard_linked && access(log, Access::WRITE_OK) == Err(Errno::ACCESS) {
-            return Some(Obstacle::NoPermission.at(log));
+        if !is_hard_linked && let Err(error) = File::options().write(true).open(log) {
+            return Some(match error.kind() {
+                io::ErrorKind::PermissionDenied => Obstacle::NoPermission.at(log),
+                io::ErrorKind::ReadOnlyFilesystem => Obstacle::ReadOnly.at(log),
+                _ => unreadable(log)(error).into(),
+            });
         }
     }
     None
@@ -114,9 +117,17 @@ pub(super) fn detach_from_backups(
 }
 
 fn replace_by_copy(log: &Path, temporary: &Path, owner: Owner) -> io::Result<()> {
+    const OWNER_MAY_WRITE: u32 = 0o200;
+
     copy_file(log, temporary)?;
     let copy = File::open(temporary)?;
     owner.give_if_permitted(&copy)?;
+
+    // Write-protecting a backup also protects the log that it shares, but the copy must be cut.
+    let mode = copy.metadata()?.mode();
+    if mode & OWNER_MAY_WRITE == 0 {
+        copy.set_permissions(Permissions::from_mode(mode | OWNER_MAY_WRITE))?;
+    }
     copy.sync_all()?;
     fs::rename(temporary, log)
 }

@@ -22,12 +22,23 @@ fn run_with_error(host: &Host, line: &str, file: &str, calls: &str, when: &str) 
 
 /// Like [`run_with_error`], but returns `None` if the command has not made the selected call.
 fn try_with_error(host: &Host, line: &str, file: &str, calls: &str, when: &str) -> Option<Outcome> {
+    try_with_fault(host, line, file, calls, &format!("error=EIO:when={when}"))
+}
+
+/// Like [`try_with_error`], but injects any `fault`, in the notation of strace.
+fn try_with_fault(
+    host: &Host,
+    line: &str,
+    file: &str,
+    calls: &str,
+    fault: &str,
+) -> Option<Outcome> {
     let mut traced = cleaned(Command::new("strace"));
     traced
         .args(["-f", "-o", "trace", "-P", file, "-P"])
         .arg(host.path(file))
         .arg(format!("-etrace={calls}"))
-        .arg(format!("-einject={calls}:error=EIO:when={when}"))
+        .arg(format!("-einject={calls}:{fault}"))
         .arg(env!("CARGO_BIN_EXE_blob-snapshot"))
         .args(words(line))
         .current_dir(host.path(""));
@@ -143,6 +154,8 @@ fn status_does_not_call_an_unreadable_database_missing_or_restored() {
 
     // A missing database would have the exit code 1.
     run_with_error(&host, line, "db/CURRENT", "statx", "1+").exits(3);
+    let stale = try_with_fault(&host, line, "db/CURRENT", "statx", "error=ESTALE");
+    stale.expect("a query was made").exits(3);
 
     // Each query fails in turn. A run makes fewer than 100.
     for query in 1..100 {

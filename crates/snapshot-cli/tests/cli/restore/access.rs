@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::outputs::unwritable::as_nobody;
 use crate::support::real_node::Host;
-use crate::support::run;
+use crate::support::{Outcome, cleaned, run};
 
 /// A script that root runs in the database, the options of the repair, and a part of its error.
 const OBSTACLES: [(&str, &str, &str); 7] = [
@@ -27,6 +27,29 @@ const OBSTACLES: [(&str, &str, &str); 7] = [
     ),
 ];
 
+/// A script that corrupts the newest log, and leaves its name in `$log`.
+const CORRUPT_LOG: &str = "log=$(ls *.log | tail -n 1); seq 10000 >> $log";
+
+const REPAIR_OF_WAL: &str =
+    "restore peer.bin --db db --replace-tables --wal-recovery point-in-time";
+
+/// Gives all files to the node's user, and then runs `script` as root in the database.
+fn hand_over_and_run(host: &Host, script: &str) {
+    let script = format!("chown -R 65534:65534 .; cd db; umask 077; {script}");
+    let status = Command::new("sh")
+        .args(["-ec", &script])
+        .current_dir(host.path(""))
+        .status();
+    assert!(status.expect("a shell").success());
+}
+
+fn run_as_node_user(host: &Host, line: &str) -> Outcome {
+    let dir = host.path("");
+    run(as_nobody(&dir)
+        .current_dir(&dir)
+        .args(line.split_whitespace()))
+}
+
 #[test]
 fn dry_run_finds_an_inaccessible_file_that_would_stop_the_repair() {
     if !rustix::process::geteuid().is_root() {
@@ -36,14 +59,8 @@ fn dry_run_finds_an_inaccessible_file_that_would_stop_the_repair() {
 
     for (script, options, cause) in OBSTACLES {
         let host = Host::new(2);
-        let dir = host.path("");
         host.unpack("healthy", "db");
-        let prepare = format!("chown -R 65534:65534 .; cd db; umask 077; {script}");
-        let status = Command::new("sh")
-            .args(["-ec", &prepare])
-            .current_dir(&dir)
-            .status();
-        assert!(status.expect("a shell").success());
+        hand_over_and_run(&host, script);
         let current = || fs::read(host.path("db/CURRENT")).expect("read");
         let before = current();
 
@@ -53,10 +70,7 @@ fn dry_run_finds_an_inaccessible_file_that_would_stop_the_repair() {
             "restore peer.bin",
         ] {
             let line = format!("{command} --db db --replace-tables {options}");
-            let outcome = run(as_nobody(&dir)
-                .current_dir(&dir)
-                .args(line.split_whitespace()))
-            .exits(3);
+            let outcome = run_as_node_user(&host, &line).exits(3);
             assert!(outcome.stderr.contains(cause), "{line}: {outcome:?}");
             let findings: Vec<&str> = outcome
                 .stderr
@@ -71,4 +85,72 @@ fn dry_run_finds_an_inaccessible_file_that_would_stop_the_repair() {
             assert_eq!(current(), before, "{line}");
         }
     }
+}
+
+#[test]
+fn repair_truncates_a_log_that_it_shares_with_a_write_protected_backup() {
+    if !test_support::is_root_or_skip() {
+        return;
+    }
+    let host = Host::new(2);
+    host.unpack("healthy", "db");
+    let script = format!("{CORRUPT_LOG}; ln $log ../backup.log; chmod a-w ../backup.log");
+    hand_over_and_run(&host, &script);
+    let backup = || fs::read(host.path("backup.log")).expect("read");
+    let before = backup();
+
+    run_as_node_user(&host, &format!("{REPAIR_OF_WAL} --dry-run")).exits(0);
+    run_as_node_user(&host, REPAIR_OF_WAL).exits(0);
+    host.run("check db --files").exits(0);
+    assert_eq!(backup(), before);
+    let metadata = host.path("backup.log").metadata().expect("it exists");
+    assert!(metadata.permissions().readonly());
+}
+
+#[test]
+fn repair_works_for_a_user_whose_access_comes_from_a_capability() {
+    if !test_support::is_root_or_skip() {
+        return;
+    }
+
+    for owned_by_root in ["$log", "."] {
+        let host = Host::new(2);
+        host.unpack("healthy", "db");
+        hand_over_and_run(&host, &format!("{CORRUPT_LOG}; chown 0:0 {owned_by_root}"));
+
+        for line in [&format!("{REPAIR_OF_WAL} --dry-run"), REPAIR_OF_WAL] {
+            run(cleaned(Command::new("setpriv"))
+                .args(["--reuid=65534", "--regid=65534", "--clear-groups"])
+                .args(["--inh-caps=+dac_override", "--ambient-caps=+dac_override"])
+                .arg(env!("CARGO_BIN_EXE_blob-snapshot"))
+                .args(line.split_whitespace())
+                .current_dir(host.path("")))
+            .exits(0);
+        }
+        host.run("check db --files").exits(0);
+    }
+}
+
+#[test]
+fn bootstrap_dry_run_warns_of_an_obstacle_if_the_database_may_have_the_tables_already() {
+    if !test_support::is_root_or_skip() {
+        return;
+    }
+    // The restore has no list of invalid blobs, so the repair has marks to add.
+    let host = Host::new(1);
+    host.run("restore peer.bin --db db").exits(0);
+    let repair = "bootstrap --peer peer --n-shards 10 --db db --replace-tables --keep-old";
+    let dry_run = format!("{repair} --dry-run");
+    let warning = "the repair fails if it has anything to change";
+    let outcome = host.run(&dry_run).exits(0);
+    assert!(!outcome.stderr.contains(warning), "{outcome:?}");
+
+    hand_over_and_run(&host, "echo started > nohup.out; mkdir ../db.old");
+    let outcome = run_as_node_user(&host, &dry_run).exits(0);
+    for cause in ["nohup.out", "db.old already exists"] {
+        let mut lines = outcome.stderr.lines();
+        let is_named = lines.any(|line| line.contains(warning) && line.contains(cause));
+        assert!(is_named, "{cause}: {outcome:?}");
+    }
+    run_as_node_user(&host, repair).refused(3, &["nohup.out", "db.old already exists"]);
 }

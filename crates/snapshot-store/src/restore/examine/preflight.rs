@@ -96,6 +96,13 @@ impl Preflight {
         self.metadata_bytes
     }
 
+    /// The obstacles that stop the restore unless the database already has the snapshot's tables.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn work_findings(&self) -> &[Finding] {
+        &self.work_findings
+    }
+
     /// The path that the backup of the old database will have, if a backup is kept.
     #[must_use]
     pub fn kept(&self) -> Option<&Path> {
