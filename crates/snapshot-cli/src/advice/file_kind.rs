@@ -22,8 +22,8 @@ use snapshot_trust::plain_text;
 use zeroize::Zeroizing;
 
 pub(crate) use self::remote::Link;
-use crate::advice::hint::{Advice, decompress, quoted_path};
-use crate::advice::storage_dir::has_database;
+use crate::advice::hint::{Advice, CORRUPT_NODE_SNAPSHOT, decompress, quoted_path};
+use crate::advice::storage_dir::{has_database, is_node_snapshot};
 use crate::advice::verbatim::suggested;
 
 /// The number of bytes that are examined. This covers a node's whole configuration, which has about
@@ -416,6 +416,9 @@ impl WrongKind {
 
     /// What to do with the input, and how to get the right one.
     pub(crate) fn advice(&self) -> Advice {
+        if matches!(self.found, FileKind::Empty | FileKind::Zeros) && is_node_snapshot(&self.path) {
+            return CORRUPT_NODE_SNAPSHOT.into();
+        }
         match self.conversion() {
             Some(conversion) => conversion.into(),
             None => self.advice_on_found().and(self.needed.how_to_get()),

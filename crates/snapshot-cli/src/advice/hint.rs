@@ -18,12 +18,17 @@ use snapshot_file::{ReadError, VerifyError, os};
 use snapshot_trust::{Difference, ShardCount};
 
 use crate::advice::mount;
+use crate::advice::storage_dir::is_node_snapshot;
 use crate::advice::verbatim::suggested;
 
 /// The advice for a snapshot that may be from another network.
 #[cfg(feature = "database")]
 pub(crate) const OTHER_BLOBS: &str = "check that the snapshot and the database belong to the same \
     network; if they do, pass --allow-other-blobs";
+
+/// The advice for a node's own snapshot that is empty, truncated or corrupt.
+pub(crate) const CORRUPT_NODE_SNAPSHOT: &str = "a crash or a faulty disk can corrupt the node's \
+    own file, even if its database is intact: check the disk, and delete the file";
 
 /// The steps that the operator can take, in order. A string converts to one step that applies to
 /// every command.
@@ -167,6 +172,10 @@ pub(crate) fn advice_on_verifying(error: &VerifyError) -> String {
 pub(crate) fn advice_on_reading(path: &Path, error: &ReadError) -> String {
     match error {
         ReadError::Zstd(ZstdError::Window { .. }) => decompress("zstd -dc -M2048MB", path),
+        // A newer node may have written a valid file that this release cannot decode.
+        ReadError::Decode(error) if !error.is_newer() && is_node_snapshot(path) => {
+            CORRUPT_NODE_SNAPSHOT.to_owned()
+        }
         _ => String::new(),
     }
 }

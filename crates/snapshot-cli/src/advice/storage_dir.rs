@@ -5,10 +5,13 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::path::Path;
+use std::path::{self, Path};
 
 use snapshot_file::RestoreRecord;
-use snapshot_file::filesystem::is_io_failure;
+use snapshot_file::filesystem::{is_io_failure, parent};
+use snapshot_file::naming::{ArtifactKind, ArtifactName};
+
+use crate::args::SNAPSHOTS;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Contents {
@@ -73,6 +76,18 @@ pub(crate) fn has_database(dir: &Path) -> bool {
         }
         Err(_) => false,
     }
+}
+
+/// Whether `path` has the name and the location of a snapshot that a node has written.
+pub(crate) fn is_node_snapshot(path: &Path) -> bool {
+    let Ok(path) = path::absolute(path) else {
+        return false;
+    };
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let dir = parent(&path);
+    ArtifactName::parse(&name).is_some_and(|name| name.kind == ArtifactKind::Snapshot)
+        && dir.ends_with(SNAPSHOTS)
+        && has_database(parent(dir))
 }
 
 /// Whether `dir` has a manifest, or cannot be examined. A dangling symlink does not count as a

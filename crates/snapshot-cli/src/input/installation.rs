@@ -8,7 +8,7 @@ use snapshot_transport::Location;
 
 use super::network::chain::ChainArgs;
 use super::network::peers_file::PeersFile;
-use super::node::config::{NodeConfig, NodeNames};
+use super::node::config::{NodeConfig, NodeNames, SnapshotSetting};
 use crate::advice::storage_dir::{Contents, has_database};
 use crate::advice::verbatim::remember_path;
 use crate::args::SNAPSHOTS;
@@ -28,6 +28,7 @@ pub(crate) struct Installation {
     /// The directory with the node's snapshots and checkpoints, which is normally inside `db`.
     pub(crate) snapshots: PathBuf,
     pub(crate) names: NodeNames,
+    pub(crate) snapshot_setting: SnapshotSetting,
     /// Empty until [`Self::read_peers`] has succeeded.
     pub(crate) peers: Vec<Location>,
     pub(crate) peers_file: PeersFile,
@@ -106,8 +107,10 @@ impl Installation {
         // Messages must not be wrapped at a space inside this path.
         remember_path(&db);
         let names = chain.config()?.map(|config| config.names.clone());
+        let snapshot_setting = chain.config()?.map(|config| config.snapshot_setting);
         Ok(Self {
             names: names.unwrap_or_default(),
+            snapshot_setting: snapshot_setting.unwrap_or_default(),
             snapshots: db.join(SNAPSHOTS),
             has_container_warning: false,
             peers: Vec::new(),

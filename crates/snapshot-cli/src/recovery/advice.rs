@@ -159,7 +159,14 @@ fn steps(
 
     // Without `--epoch`, assume that the operator wants the newest epoch that anyone mentions.
     let newest_known = chain.epoch.max(newest_listed).max(options.min_epoch);
-    let wanted_epoch = options.epoch.or(newest_known).unwrap_or(Epoch(0));
+    let mut wanted_epoch = options.epoch.or(newest_known).unwrap_or(Epoch(0));
+    // An option does not show that its epoch exists. If it is far ahead of the chain and of every
+    // peer, it may be mistyped, so no peer is blamed for lacking it.
+    if let Some(latest) = chain.epoch.max(peers.epochs().last().copied())
+        && wanted_epoch.0.saturating_sub(latest.0) > 1
+    {
+        wanted_epoch = latest;
+    }
     let mut steps = on_absent_peers(peers, wanted_epoch, retry_step);
     match newest_listed {
         None => steps.push("no peer lists a requested epoch: choose another epoch".to_owned()),

@@ -154,7 +154,7 @@ pub(super) fn warn_of_other_files(
 fn warn_of_failure(error: &(dyn Error + 'static), reporter: Reporter<'_>) {
     reporter.warn(format_args!(
         "cannot keep the snapshot, so `publish --config` may have nothing to publish until the \
-         next epoch boundary: {}",
+         node writes one: {}",
         one_line(error)
     ));
 }

@@ -9,6 +9,10 @@ mod corrupt_files;
 #[cfg(feature = "database")]
 mod diagnosis;
 #[cfg(feature = "database")]
+mod disabled_snapshots;
+#[cfg(feature = "database")]
+mod hints;
+#[cfg(feature = "database")]
 mod incomplete_history;
 mod limits;
 #[cfg(feature = "database")]

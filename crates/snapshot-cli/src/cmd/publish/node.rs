@@ -21,7 +21,7 @@ use snapshot_trust::ShardCount;
 
 use super::args::PublishArgs;
 use super::list::CertifiedList;
-use super::node_files;
+use super::node_files::{self, NEXT_SNAPSHOT};
 use super::node_position::{report_later_checkpoint, require_caught_up, warn_of_outdated_file};
 use super::node_store::{Reconciled, StoredCopy, reconcile, withdraw_list};
 use super::plan::{Holdings, SnapshotFile, Writer};
@@ -31,7 +31,8 @@ use crate::advice::command_line::as_node_user;
 use crate::advice::procedure::remember_node;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::{
-    ChainArgs, Endpoint, InputPath, Installation, NodeDatabase, NodeNames, mismatch, with_store,
+    ChainArgs, Endpoint, InputPath, Installation, NodeDatabase, NodeNames, SnapshotSetting,
+    mismatch, with_store,
 };
 use crate::interrupt::{causing_signal, clean_up_on_signals};
 use crate::output::{Escaped, Output, joined, one_line, require_outside};
@@ -63,6 +64,7 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
         args,
         chain: &installation.chain,
         names: &installation.names,
+        setting: installation.snapshot_setting,
     };
     let mut holdings = node.holdings()?;
     let mut locations = Vec::new();
@@ -85,7 +87,7 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
     }
 
     if let Some(file) = &holdings.snapshot {
-        report_later_checkpoint(db, file, out)?;
+        report_later_checkpoint(db, file, node.setting, out)?;
     }
 
     let epoch = holdings.snapshot.map(|file| file.epoch);
@@ -98,11 +100,12 @@ struct Node<'a> {
     args: &'a PublishArgs,
     chain: &'a ChainArgs,
     names: &'a NodeNames,
+    setting: SnapshotSetting,
 }
 
 impl<'a> Node<'a> {
     fn holdings(&self) -> Result<Holdings> {
-        node_files::holdings(self.db, self.names)
+        node_files::holdings(self.db, self.names, self.setting)
     }
 
     /// Brings the store at `location` up to date.
@@ -188,13 +191,16 @@ impl<'a> Node<'a> {
     /// Says why the node has no snapshot to publish.
     fn explain_missing_snapshot(&self, holdings: &Holdings, out: &mut Output) -> Result<()> {
         if holdings.restored.is_some() {
-            node_files::require_readable_restored_snapshot(self.db)?;
-            return out.sentence("the node has written no snapshot since it was restored");
+            node_files::require_readable_restored_snapshot(self.db, self.setting)?;
+            if self.setting == SnapshotSetting::Enabled {
+                return out.sentence("the node has written no snapshot since it was restored");
+            }
         }
-        out.sentence(
-            "the node's present tables have no snapshot yet: it writes one at the next epoch \
-             boundary",
-        )
+        out.sentence(format_args!(
+            "the node's present tables have no snapshot yet: {}",
+            self.setting
+                .if_enabled("it writes one at the next epoch boundary")
+        ))
     }
 
     /// Reads the snapshot from `file`, and the list of invalid blobs from `database`. `node_key`
@@ -226,8 +232,8 @@ impl<'a> Node<'a> {
                 "{} is not the snapshot that the present tables were restored from",
                 source.name()
             );
-            return Err(CliError::unexpected(message)
-                .advise("delete it; the node writes a snapshot at the next epoch boundary"));
+            let advice = format!("delete it; {}", self.setting.if_enabled(NEXT_SNAPSHOT));
+            return Err(CliError::unexpected(message).advise(advice));
         }
         publication.print_heading(out)?;
 

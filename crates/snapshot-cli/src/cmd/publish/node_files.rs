@@ -19,14 +19,16 @@ use crate::advice::storage_dir::Contents;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::artifacts::{require_no_backup, restore_record, restored_snapshot};
-use crate::input::{NodeNames, host_id};
+use crate::input::{NodeNames, SnapshotSetting, host_id};
 use crate::peers::NodeId;
 
-/// Reads the holdings of the node with the database `db`. `names` identify the node, and come from
-/// its configuration.
-pub(super) fn holdings(db: &Path, names: &NodeNames) -> Result<Holdings> {
+pub(super) const NEXT_SNAPSHOT: &str = "the node writes a snapshot at the next epoch boundary";
+
+/// Reads the holdings of the node with the database `db`. `names` and `setting` come from its
+/// configuration.
+pub(super) fn holdings(db: &Path, names: &NodeNames, setting: SnapshotSetting) -> Result<Holdings> {
     let identity = database_identity(db);
-    let written = newest_written_by_node(db)?;
+    let written = newest_written_by_node(db, setting)?;
     let restored = restore_record(db)?;
     // The database may be moved away while the files above are read, which would look as if it had
     // never been restored. So check last that it is still there.
@@ -82,20 +84,23 @@ fn require_database(db: &Path) -> Result<()> {
 }
 
 /// Fails if the snapshot that the last restore of `db` has saved exists, but cannot be read.
-pub(super) fn require_readable_restored_snapshot(db: &Path) -> Result<()> {
+pub(super) fn require_readable_restored_snapshot(
+    db: &Path,
+    setting: SnapshotSetting,
+) -> Result<()> {
     let path = restored_snapshot(db);
     if matches!(path.try_exists(), Ok(false)) {
         return Ok(());
     }
     SnapshotReader::open(&path).map_err(|error| {
-        CliError::new(FailureKind::Snapshot, error).advise(
-            "if it is corrupt, delete it; the node writes a snapshot at the next epoch boundary",
-        )
+        let next_snapshot = setting.if_enabled(NEXT_SNAPSHOT);
+        CliError::new(FailureKind::Snapshot, error)
+            .advise(format!("if it is corrupt, delete it; {next_snapshot}"))
     })?;
     Ok(())
 }
 
-fn newest_written_by_node(db: &Path) -> Result<Option<SnapshotFile>> {
+fn newest_written_by_node(db: &Path, setting: SnapshotSetting) -> Result<Option<SnapshotFile>> {
     let dir = db.join(SNAPSHOTS);
     require_no_backup(&dir).map_err(|error| CliError::new(FailureKind::Snapshot, error))?;
 
@@ -108,7 +113,7 @@ fn newest_written_by_node(db: &Path) -> Result<Option<SnapshotFile>> {
     }
 
     // Retry once, because the node may delete a snapshot while the directory is read.
-    let newest = newest_snapshot_in(&dir).or_else(|_| newest_snapshot_in(&dir));
+    let newest = newest_snapshot_in(&dir, setting).or_else(|_| newest_snapshot_in(&dir, setting));
     newest.map_err(|error| {
         let context = format!("cannot read the snapshots in {}", dir.display());
         CliError::new(FailureKind::Snapshot, error)
@@ -117,7 +122,7 @@ fn newest_written_by_node(db: &Path) -> Result<Option<SnapshotFile>> {
     })
 }
 
-fn newest_snapshot_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
+fn newest_snapshot_in(dir: &Path, setting: SnapshotSetting) -> io::Result<Option<SnapshotFile>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
         if let Some(name) = entry?.file_name().to_str().and_then(ArtifactName::parse)
@@ -134,10 +139,11 @@ fn newest_snapshot_in(dir: &Path) -> io::Result<Option<SnapshotFile>> {
         return Ok(None);
     };
     if name.kind == ArtifactKind::Checkpoint {
-        return Err(io::Error::other(
-            "it has only checkpoints: wait until the first snapshot is written, or set the hook's \
-             mode to snapshot or live",
-        ));
+        let advice = setting
+            .if_enabled("wait until the first snapshot is written, or set the hook's mode to live");
+        return Err(io::Error::other(format!(
+            "it has only checkpoints: {advice}"
+        )));
     }
     stat_snapshot(dir.join(name.to_string()), name.epoch, Writer::Node).map(Some)
 }

@@ -19,7 +19,7 @@ use crate::advice::hint::quoted_path;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::history::{INCOMPLETE_HISTORY, advice_if_incomplete};
-use crate::input::{Boundary, NodeDatabase, Position, artifacts, with_store};
+use crate::input::{Boundary, NodeDatabase, Position, SnapshotSetting, artifacts, with_store};
 use crate::output::{Escaped, Output};
 
 /// An upper bound on the size of a snapshot's header.
@@ -161,6 +161,7 @@ pub(super) fn warn_of_outdated_file(
 pub(super) fn report_later_checkpoint(
     db: &Path,
     file: &SnapshotFile,
+    setting: SnapshotSetting,
     out: &mut Output,
 ) -> Result<()> {
     // An error is ignored here, because the search for `file` has already read this directory.
@@ -180,7 +181,8 @@ pub(super) fn report_later_checkpoint(
          checkpoint of epoch {epoch}",
         file.epoch
     );
-    let advice = "set the hook's mode to snapshot or live, or look for errors in the node's log";
+    let advice =
+        setting.if_enabled("set the hook's mode to live, or look for errors in the node's log");
     out.failed(&CliError::new(FailureKind::Snapshot, message).advise(advice));
     Ok(())
 }

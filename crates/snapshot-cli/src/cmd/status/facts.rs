@@ -14,7 +14,7 @@ use snapshot_format::{BlobId, ContentDigest, Digest, Epoch};
 use snapshot_trust::ShardCount;
 
 use crate::advice::procedure::LostWrites;
-use crate::input::PeersFile;
+use crate::input::{PeersFile, SnapshotSetting};
 use crate::peers::{Count, LastBallots, MarkCount, Peers, Snapshot};
 use crate::recovery::plan::ChainView;
 
@@ -33,6 +33,7 @@ pub(super) struct Facts {
     pub(super) database: DatabaseState,
     /// Set if the database is `Unreadable` because it may have lost writes.
     pub(super) lost_writes: Option<LostWrites>,
+    pub(super) snapshot_setting: SnapshotSetting,
     /// The value of `--n-shards`.
     pub(super) given_shards: Option<ShardCount>,
     /// `None` if no chain is configured, or it cannot be read.

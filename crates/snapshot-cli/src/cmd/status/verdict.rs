@@ -27,6 +27,7 @@ use snapshot_format::Epoch;
 
 use super::facts::{Claim, Claimant, DatabaseState, Facts, Reference, Rows, SnapshotId};
 use super::wording::{self, Due};
+use crate::input::SnapshotSetting;
 use crate::peers::{Absence, Peers};
 
 /// Without a chain, a node is behind if its snapshot is older than this: about two Mainnet epochs.
@@ -133,7 +134,10 @@ fn status_without_snapshot(facts: &Facts) -> (Status, String) {
         let reason = format!("is behind: it has no snapshot since its restore, and {reason}");
         return (Status::Behind, reason);
     }
-    let reason = "was repaired, and is pending until its next epoch boundary";
+    let reason = match facts.snapshot_setting {
+        SnapshotSetting::Enabled => "was repaired, and is pending until its next epoch boundary",
+        SnapshotSetting::Disabled => "was repaired, and is pending until it writes a snapshot",
+    };
     (Status::Pending, reason.to_owned())
 }
 

@@ -6,7 +6,7 @@
 
 use snapshot_format::Epoch;
 
-use super::facts::{Claim, Claimant, Facts, Rows, SnapshotId};
+use super::facts::{Claim, Claimant, Facts, Reference, Rows, SnapshotId};
 use super::record::DigestRecord;
 use crate::input::WHERE_PEERS_ARE_ADDED;
 use crate::input::sha256::MAY_BE_SHA256;
@@ -122,10 +122,19 @@ pub(super) fn unchecked(facts: &Facts, epoch: Epoch) -> String {
     }
     parts.extend(missing_answers(facts, epoch));
 
-    if parts.is_empty() {
-        return "no chain, peer or reference has a snapshot".to_owned();
+    if !parts.is_empty() {
+        return parts.join(", and ");
     }
-    parts.join(", and ")
+
+    let mut claims = facts.claims_about(epoch);
+    let reason = if claims.any(|claim| claim.is_of_peer() && claim.is(Rows::Equal)) {
+        "the peers have this node's rows"
+    } else if facts.has_chain_failed || facts.reference == Reference::Unread {
+        "no other source is available"
+    } else {
+        "no chain, peer or reference has a snapshot"
+    };
+    reason.to_owned()
 }
 
 /// Why a node that differs in `epoch` gets no repair, and how to find out which side is wrong.

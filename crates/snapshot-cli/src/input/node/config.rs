@@ -1,5 +1,5 @@
-//! Reads a node's `walrus-node.yaml`: the path of its database, its network and RPC endpoints, and
-//! the settings that identify the node.
+//! Reads a node's `walrus-node.yaml`: the path of its database, its network and RPC endpoints, the
+//! settings that identify the node, and whether it writes snapshots.
 //!
 //! The file can hold private keys and tokens, so no error quotes it, not even through the parser's
 //! message.
@@ -57,6 +57,34 @@ impl NodeNames {
     }
 }
 
+/// The value of `blob_info_snapshot.enabled`, which switches both the node's writer and the hook.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum SnapshotSetting {
+    #[default]
+    Enabled,
+    Disabled,
+}
+
+impl SnapshotSetting {
+    pub(crate) const ADVICE_IF_DISABLED: &str = "snapshots are turned off in the node's \
+        configuration: set blob_info_snapshot.enabled to true, and restart the node";
+
+    fn read(yaml: &Document) -> Self {
+        match yaml.text(&["blob_info_snapshot", "enabled"]) {
+            Ok(Some("false" | "False" | "FALSE")) => Self::Disabled,
+            _ => Self::Enabled,
+        }
+    }
+
+    /// Returns `text`, which expects the node to write snapshots, or else how to turn them on.
+    pub(crate) const fn if_enabled(self, text: &str) -> &str {
+        match self {
+            Self::Enabled => text,
+            Self::Disabled => Self::ADVICE_IF_DISABLED,
+        }
+    }
+}
+
 /// The parts of a node's configuration that this program needs. All other keys are ignored, because
 /// each release of the node changes some of them.
 #[derive(Debug)]
@@ -70,6 +98,7 @@ pub(crate) struct NodeConfig {
     pub(crate) network: Option<Network>,
     pub(crate) endpoints: Vec<String>,
     pub(crate) names: NodeNames,
+    pub(crate) snapshot_setting: SnapshotSetting,
 }
 
 impl NodeConfig {
@@ -116,6 +145,7 @@ impl NodeConfig {
             network,
             endpoints: endpoints.map(str::to_owned).collect(),
             names: NodeNames::read(&yaml),
+            snapshot_setting: SnapshotSetting::read(&yaml),
         })
     }
 

@@ -9,7 +9,7 @@ use snapshot_trust::chain::SnapshotState;
 use snapshot_trust::{BlobMetadata, InvalidBlobsStatement, ShardCount, Statement};
 
 use super::documents::unusable;
-use crate::advice::hint::advice_on_shards;
+use crate::advice::hint::{Advice, advice_on_shards};
 use crate::advice::verbatim::suggested;
 use crate::error::{CliError, Result};
 use crate::input::event_window::EventWindow;
@@ -17,6 +17,10 @@ use crate::input::{
     LIST_DIGEST, Summary, list_instead_of_snapshot, mismatch, snapshot_instead_of_list,
 };
 use crate::output::joined;
+
+/// The advice for a sealed file, whose blob ID differs from a node's even if the rows are the same.
+const ADVICE_IF_SEALED: &str = "nodes certify the counted file, and log its blob ID: convert this \
+    sealed file first, see `blob-snapshot convert --help`";
 
 /// The properties that the trusted sources require of a file.
 #[derive(Clone, Debug)]
@@ -73,13 +77,17 @@ impl RequiredBlob {
         }
 
         if let Some(error) = mismatch(name, "blob ID", self.blob_id, metadata.blob_id()) {
-            let advice = "check the blob ID and its epoch, or get the file again";
+            let (on_framing, advice) = match summary.header.framing() {
+                Framing::Sealed => (ADVICE_IF_SEALED, "or check the blob ID and its epoch"),
+                Framing::Counted => ("", "check the blob ID and its epoch, or get the file again"),
+            };
             // A wrong number of shards also changes the blob ID. A certificate rules that cause
             // out, because it states the number.
-            differences.push(match self.certified {
-                Some(_) => error.advise(advice),
-                None => error.advise(advice_on_shards(self.shards, advice)),
-            });
+            let advice = match self.certified {
+                Some(_) => advice.to_owned(),
+                None => advice_on_shards(self.shards, advice),
+            };
+            differences.push(error.advise(Advice::from(on_framing).and(advice)));
         }
 
         if let Some(certified) = self.certified {
@@ -125,10 +133,7 @@ impl ChainRequirement {
 
         let options = &self.options;
         let advice = match summary.header.framing() {
-            Framing::Sealed => String::from(
-                "nodes certify the counted file: convert this file first, see \
-                 `blob-snapshot convert --help`",
-            ),
+            Framing::Sealed => ADVICE_IF_SEALED.to_owned(),
             Framing::Counted => format!(
                 "download the newest certified snapshot with {}",
                 suggested(&format!(

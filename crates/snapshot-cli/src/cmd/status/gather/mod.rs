@@ -93,6 +93,7 @@ impl<'a> Check<'a> {
 
         let mut facts = Facts {
             given_shards: args.n_shards,
+            snapshot_setting: args.installation.snapshot_setting,
             ..Facts::default()
         };
         let mut sources = Sources::read(args, &mut facts, out)?;

@@ -20,7 +20,7 @@ use crate::cmd::status::planning::repair::{MarksAfterRepair, Repair, Repairs, bo
 use crate::cmd::status::record::Diff;
 use crate::cmd::status::verdict::{Difference, Status, Verdict};
 use crate::cmd::status::wording;
-use crate::input::WHERE_PEERS_ARE_ADDED;
+use crate::input::{SnapshotSetting, WHERE_PEERS_ARE_ADDED};
 use crate::output::{
     BlankLine, Commands, DiffLine, Emphasized, Escaped, Output, Tone, counted, one_line,
     stdout_is_terminal, write_prose,
@@ -257,36 +257,44 @@ impl Explanation {
     }
 }
 
-/// The advice for a node that is behind and has no snapshot; `None` for any other node.
+/// The advice for a node that lacks a current snapshot; `None` if the verdict says enough.
 fn advice_without_snapshot(check: &Check<'_>, status: Status) -> Option<String> {
     let facts = &check.facts;
-    if status != Status::Behind || facts.epoch.is_some() {
-        return None;
-    }
     // The warning about the database already has the advice.
     if matches!(facts.database, DatabaseState::Behind(_)) {
         return None;
     }
+    let setting = facts.snapshot_setting;
+    match (status, facts.epoch) {
+        (Status::Behind, None) => {}
+        (Status::Behind, Some(_)) | (Status::Pending, None)
+            if setting == SnapshotSetting::Disabled =>
+        {
+            return Some(SnapshotSetting::ADVICE_IF_DISABLED.to_owned());
+        }
+        _ => return None,
+    }
     if facts.restored.is_some() {
-        return Some(NO_SNAPSHOT_SINCE_RESTORE.to_owned());
+        return Some(setting.if_enabled(NO_SNAPSHOT_SINCE_RESTORE).to_owned());
     }
     // The snapshot directory has entries that were skipped because of their names.
     if !check.node.skipped.is_empty() {
         return Some(HOW_TO_RENAME.to_owned());
     }
 
+    let next_snapshot = setting.if_enabled(NO_SNAPSHOT);
     // A dry run is the recovery procedure for a database with no known damage.
     let procedure = Procedure::of(&check.node.db);
     if procedure != Procedure::DryRun {
         return Some(format!(
-            "no usable database was found: {procedure}; as for the snapshot, {NO_SNAPSHOT}"
+            "no usable database was found: {procedure}; as for the snapshot, {next_snapshot}"
         ));
     }
     // A node that has caught up no longer records whether it started on an empty disk.
     let repair =
         procedure.advice(|options| quoted_command(&bootstrap_command(check.args, options)));
     Some(format!(
-        "{NO_SNAPSHOT}; if it started on an empty disk, {repair}"
+        "{next_snapshot}; if it started on an empty disk, {repair}"
     ))
 }
 
