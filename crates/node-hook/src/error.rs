@@ -33,8 +33,8 @@ pub enum BuildError {
     #[error("the node's database does not support snapshots in mode {mode}")]
     Store { mode: Mode, source: StoreError },
     #[error(
-        "cannot compute blob IDs: mode checkpoint writes no snapshot file; set mode to snapshot or \
-         live, or blob_id to false"
+        "cannot compute blob IDs: mode checkpoint writes no snapshot file; set mode to live, or \
+         blob_id to false"
     )]
     NoFileForBlobId,
     #[error(

@@ -134,7 +134,7 @@ async fn hook_reports_invalid_blob_id_settings_but_still_writes_snapshots() {
     let refused = |config| config_error(config, node.storage(), &node.store());
     let text = refused(with_blob_ids(Mode::Checkpoint));
     assert!(
-        text.contains("set mode to snapshot or live, or blob_id to false"),
+        text.contains("set mode to live, or blob_id to false"),
         "{text}"
     );
     for mode in MODES {
