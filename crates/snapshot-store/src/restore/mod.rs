@@ -4,7 +4,7 @@
 //! [`restore`] runs these stages on the database's directory, which is called the *target*. A
 //! caller can also run them one by one. Each stage ends soon after its [`Progress`] is cancelled.
 //!
-//! 1. [`recover`] finishes an interrupted restore.
+//! 1. [`recover`] cleans up after an interrupted restore.
 //! 2. [`Plan::new`] locks and examines the target. A caller that has no snapshot yet begins with a
 //!    [`Destination`], or with a [`Reservation`], which only locks.
 //! 3. [`Plan::build`] writes the snapshot's tables while it verifies the snapshot. If the target
@@ -54,8 +54,8 @@
 //! }
 //! ```
 //!
-//! A node that links this crate calls [`condition`] before it opens its database. If any of its
-//! column families has a custom comparator, the node must pass the options of that column family in
+//! A caller that opens the database itself should call [`condition`] first. If any column family
+//! has a custom comparator, the caller must pass the options of that column family in
 //! [`RestoreOptions::other_families`].
 
 mod build;
