@@ -150,8 +150,8 @@ async fn run(storage_path: &Path, db: RocksDB, way: Way) -> Result<Vec<(u32, u64
     let config = StorageNodeConfig {
         storage_path: storage_path.to_path_buf(),
         blob_info_snapshot: BlobInfoSnapshotWriterConfig {
-            enabled: true,
             hook: hook.into(),
+            ..Default::default()
         },
     };
     let registry = Registry::default();

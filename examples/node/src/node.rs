@@ -208,6 +208,8 @@ pub struct StorageNodeInner {
 #[serde(default)]
 pub struct BlobInfoSnapshotWriterConfig {
     pub enabled: bool,
+    /// Walrus v1.56 lacks this field. It keeps the guide from replacing the literal in `default`.
+    pub include_invalid_blobs_from_epoch: Option<u32>,
     // hook
     /// The mode of the snapshot hook: `live`, `checkpoint` or `off`. The type accepts any value,
     /// because a configuration that cannot be parsed stops the node.
@@ -218,12 +220,13 @@ pub struct BlobInfoSnapshotWriterConfig {
 
 impl Default for BlobInfoSnapshotWriterConfig {
     fn default() -> Self {
-        // hook
         Self {
             enabled: true,
-            hook: serde_yaml::Value::Null,
+            include_invalid_blobs_from_epoch: None,
+            // hook
+            hook: Default::default(),
+            // end
         }
-        // end
     }
 }
 
