@@ -212,10 +212,10 @@ pub(super) async fn spawn_publication(node: &Arc<StorageNodeInner>, epoch: Epoch
 
 /// How `try_hook` gets the version in a node that chooses its format at each boundary.
 #[cfg(all(target_os = "linux", not(msim)))]
-pub(super) fn hook_version(format: SnapshotFormat) -> node_hook::FormatVersion {
+pub(super) fn hook_version(node: &StorageNodeInner, epoch: Epoch) -> node_hook::FormatVersion {
     #![allow(clippy::let_and_return, reason = "the guide shows the statement")]
     // hook
-    let version = match format {
+    let version = match node.blob_info_snapshot_config.format_for_epoch(epoch) {
         SnapshotFormat::V1 => node_hook::FormatVersion::V1,
         SnapshotFormat::V2 => node_hook::FormatVersion::V2,
     };

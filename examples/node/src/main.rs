@@ -53,6 +53,7 @@ impl StorageNode {
             encoding_task: Default::default(),
             storage,
             storage_path: config.storage_path.clone(),
+            blob_info_snapshot_config: config.blob_info_snapshot.clone(),
             metrics,
             votes: Mutex::default(),
         });
@@ -104,8 +105,7 @@ impl StorageNode {
             event_index: cursor.element_index - 1,
             catching_up: false,
         };
-        let format = storage::blob_info_snapshot::SnapshotFormat::V1;
-        let version = blob_info_snapshot_writer::hook_version(format);
+        let version = blob_info_snapshot_writer::hook_version(&self.inner, epoch);
 
         // hook
         hook.on_epoch_boundary_versioned(boundary, version).await;

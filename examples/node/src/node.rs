@@ -11,6 +11,8 @@ use rocksdb::{
 };
 use serde::{Deserialize, Serialize};
 
+use self::storage::blob_info_snapshot::SnapshotFormat;
+
 /// Any error ends the node.
 pub type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -198,6 +200,7 @@ pub struct StorageNodeInner {
     pub(crate) encoding_task: tokio::sync::Mutex<tokio::task::JoinSet<()>>,
     pub storage: Storage,
     pub storage_path: PathBuf,
+    pub blob_info_snapshot_config: BlobInfoSnapshotWriterConfig,
     pub metrics: NodeMetricSet,
     /// Stands in for the chain.
     pub votes: Mutex<Vec<(u32, u64)>>,
@@ -230,13 +233,21 @@ impl Default for BlobInfoSnapshotWriterConfig {
     }
 }
 
+impl BlobInfoSnapshotWriterConfig {
+    pub fn format_for_epoch(&self, epoch: u32) -> SnapshotFormat {
+        match self.include_invalid_blobs_from_epoch {
+            Some(first) if epoch >= first => SnapshotFormat::V2,
+            _ => SnapshotFormat::V1,
+        }
+    }
+}
+
 pub mod storage {
     pub mod blob_info_snapshot {
         pub const SNAPSHOT_FORMAT_VERSION: u32 = if cfg!(feature = "next-format") { 2 } else { 1 };
 
         /// A node that knows version 2 has this type in place of the constant.
         #[derive(Clone, Copy)]
-        #[allow(dead_code, reason = "this node writes only version 1")]
         pub enum SnapshotFormat {
             V1,
             V2,
