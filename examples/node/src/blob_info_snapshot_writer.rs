@@ -202,7 +202,7 @@ async fn spawn_encoding(node: &Arc<StorageNodeInner>, epoch: Epoch, path: PathBu
     node.encoding_task.lock().await.spawn(encode);
 }
 
-/// For v1.58 and later: encodes the file and votes while the node handles further events.
+/// For v1.58.1 and later: encodes the file and votes while the node handles further events.
 pub(super) async fn spawn_publication(node: &Arc<StorageNodeInner>, epoch: Epoch) {
     let inner = node.clone();
     let publish = async move { publish_snapshot_after_epoch_change(&inner, epoch).await };

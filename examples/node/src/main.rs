@@ -76,7 +76,7 @@ impl StorageNode {
         }
     }
 
-    /// The same in v1.58 and later.
+    /// The same in v1.58.1 and later.
     async fn publish_in_task(&self, event: &EpochChangeStart, cursor: EventStreamCursor) {
         // The new file replaces the one that the previous task reads.
         self.inner.encoding_task.lock().await.join_next().await;
@@ -138,7 +138,7 @@ enum Way {
     Handler,
     /// The handler waits for the file, and a task encodes it, as in v1.56.
     EncodingInTask,
-    /// The same, as in v1.58 and later.
+    /// The same, as in v1.58.1 and later.
     PublicationInTask,
     #[cfg(all(target_os = "linux", not(msim)))]
     Task,
