@@ -210,6 +210,23 @@ pub(super) async fn spawn_publication(node: &Arc<StorageNodeInner>, epoch: Epoch
 }
 // end
 
+/// How `start_hook` gets its settings in a node that has the optional section.
+#[cfg(all(target_os = "linux", not(msim)))]
+#[allow(dead_code, reason = "this node follows the guide's main path")]
+fn settings_from_section(
+    config: &super::StorageNodeConfig,
+    mode: Option<node_hook::Mode>,
+    is_enabled: bool,
+) -> node_hook::BlobInfoSnapshotConfig {
+    #![allow(clippy::let_and_return, reason = "the guide shows the statement")]
+    // hook
+    let mut section = config.blob_info_snapshot_hook;
+    section.mode = mode.unwrap_or_default();
+    let settings = section.for_node(is_enabled, 1000);
+    // end
+    settings
+}
+
 /// How `try_hook` gets the version in a node that chooses its format at each boundary.
 #[cfg(all(target_os = "linux", not(msim)))]
 pub(super) fn hook_version(node: &StorageNodeInner, epoch: Epoch) -> node_hook::FormatVersion {

@@ -153,6 +153,8 @@ async fn run(storage_path: &Path, db: RocksDB, way: Way) -> Result<Vec<(u32, u64
             hook: hook.into(),
             ..Default::default()
         },
+        #[cfg(all(target_os = "linux", not(msim)))]
+        blob_info_snapshot_hook: Default::default(),
     };
     let registry = Registry::default();
     let node = StorageNode::new(&config, Storage::new(db), &registry)?;

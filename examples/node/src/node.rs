@@ -190,6 +190,9 @@ pub struct StorageNodeConfig {
     pub storage_path: PathBuf,
     #[serde(default)]
     pub blob_info_snapshot: BlobInfoSnapshotWriterConfig,
+    #[cfg(all(target_os = "linux", not(msim)))]
+    #[serde(default)]
+    pub blob_info_snapshot_hook: node_hook::SnapshotHookConfig,
 }
 
 pub struct StorageNodeInner {
