@@ -29,6 +29,9 @@ pub(super) const TESTNET: &str =
 const CERTIFIED: &str = "pTkVKWSvL_9qta77yV9Oans8z_Vq7bqWzWUXjnJ4C8c";
 const CERTIFIED_FOR_TEN: &str = "y1YnglvjmnpEjYAaMW5lnLUcZskPQyXd8j5h3KxTUJA";
 
+/// The blob ID of the fixture `counted.bin`, for 1,000 shards.
+const CERTIFIED_VERSION_1: &str = "CCY2Fy53ovbxPXTl9mFw3t6jDpG8YT6mJwTDyMVSU2w";
+
 /// The store that the package's timer publishes to.
 pub(super) const STORE: &str = "/var/lib/blob-snapshot-store";
 
@@ -150,6 +153,14 @@ impl Host {
         self.chain.describe(chain_state(self.shards, &Value::Null));
     }
 
+    /// Makes a network of 1,000 shards resemble Testnet: it certifies the node's snapshot, which
+    /// has format version 1.
+    pub(super) fn become_like_testnet(&self) {
+        let certified = json!([{"epoch": 11, "blob_id": CERTIFIED_VERSION_1, "end_epoch": 64}]);
+        self.chain.describe(chain_state(self.shards, &certified));
+        self.succeeds(r#"cp "$V1" db/blob_info_snapshots/snapshot_epoch_11.bin"#);
+    }
+
     /// Makes the network resemble Mainnet: it certifies nothing, and the node and both peers have
     /// format version 1.
     pub(super) fn become_like_mainnet(&self) {
@@ -268,6 +279,7 @@ impl Host {
 /// does not certify snapshots.
 fn chain_state(shards: u16, certified: &Value) -> Value {
     let file = fixture("counted-v2.bin");
-    let blobs = json!({CERTIFIED: file, CERTIFIED_FOR_TEN: file});
+    let version_1 = fixture("counted.bin");
+    let blobs = json!({CERTIFIED: file, CERTIFIED_FOR_TEN: file, CERTIFIED_VERSION_1: version_1});
     json!({"epoch": 11, "shards": [shards], "certified": certified, "blobs": blobs})
 }

@@ -64,6 +64,7 @@ fn commands_on_the_operations_page_of_the_manual_work() {
         page.run(host, "Install", 1);
         host.succeeds("test -x /usr/local/bin/blob-snapshot");
 
+        host.become_like_testnet();
         page.run(host, "Check your node", 0);
         page.skip("Monitoring", 0, "apt install", DIST);
         page.run(host, "Monitoring", 1);
