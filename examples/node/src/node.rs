@@ -227,11 +227,11 @@ pub struct BlobInfoSnapshotWriterConfig {
 impl Default for BlobInfoSnapshotWriterConfig {
     fn default() -> Self {
         Self {
-            enabled: true,
-            include_invalid_blobs_from_epoch: None,
             // hook
             hook: Default::default(),
             // end
+            enabled: true,
+            include_invalid_blobs_from_epoch: None,
         }
     }
 }
