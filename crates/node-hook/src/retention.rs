@@ -29,7 +29,7 @@ pub struct ValidArtifact {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Doubt {
-    /// The boundary is too far ahead of the database.
+    /// The database has not reached the boundary.
     #[error(
         "its boundary is event {event_index}, but this node has only handled event {latest_handled}"
     )]

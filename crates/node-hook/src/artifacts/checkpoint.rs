@@ -8,12 +8,13 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::SystemTime;
 
-use snapshot_file::BoundaryRecord;
+use node_tables::ColumnFamily;
 use snapshot_file::naming::ArtifactName;
 use snapshot_file::publish::{self, PublishError, PublishStep};
+use snapshot_file::{BoundaryRecord, Progress};
 use snapshot_format::{Epoch, FormatVersion};
 use snapshot_store::node::NodeStore;
-use snapshot_store::{Database, node};
+use snapshot_store::{Database, OpenOptions, Opener, Replay, WalRecovery, node};
 
 use super::{Artifacts, Paths, checkpoint_name, if_exists};
 use crate::coordination::locks::CaptureClaim;
@@ -136,6 +137,26 @@ impl Artifacts {
         let warnings = node::check_checkpoint(&self.path_of(name)).map_err(Box::new)?;
         report::checkpoint_warnings(name, &warnings);
         Ok(record)
+    }
+
+    /// The index of the latest event that changed the tables in the checkpoint of `epoch`.
+    pub(crate) fn latest_event_in_checkpoint(&self, epoch: Epoch) -> Result<Option<u64>> {
+        let opener = Opener::<ColumnFamily> {
+            path: &self.path_of(checkpoint_name(epoch)),
+            column_families: &[],
+            with_node_state: true,
+            spare: None,
+            progress: &Progress::new(),
+        };
+        // RocksDB copies the WAL into a checkpoint while the node writes to it.
+        let options = OpenOptions {
+            wal_recovery: WalRecovery::TolerateTornTail,
+            ..OpenOptions::default()
+        };
+        let latest_event = opener
+            .open(&options, Replay::Wal, |_step| {})
+            .and_then(|checkpoint| checkpoint.node_state().latest_handled_event_index());
+        Ok(latest_event.map_err(Box::new)?)
     }
 
     /// Opens the checkpoint of `epoch`, with the tables that a snapshot of `version` needs.

@@ -108,6 +108,12 @@ impl ArtifactLocks {
         lock(&self.state).pinned
     }
 
+    /// The latest epoch whose checkpoint a boundary of this process is taking, or has pinned.
+    pub(crate) fn latest_boundary(&self) -> Option<Epoch> {
+        let state = lock(&self.state);
+        state.boundary.max(state.pinned)
+    }
+
     /// If another boundary has replaced the pin of `epoch`, returns that boundary's epoch.
     pub(crate) fn overtaken_by(&self, epoch: Epoch) -> Option<Epoch> {
         self.pinned().filter(|&pinned| pinned != epoch)

@@ -394,7 +394,7 @@ impl Pipeline {
         };
 
         // A later boundary may be taking or holding a checkpoint. Its artifacts are not suspect.
-        let latest_boundary = self.locks.boundary().max(self.locks.pinned());
+        let latest_boundary = self.locks.latest_boundary();
         let mut names = retention::unfinished(&present);
         for &(kind, keep_from) in before {
             names.extend(retention::older(&present, kind, keep_from));

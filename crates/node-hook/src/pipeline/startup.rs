@@ -17,7 +17,7 @@ use crate::coordination::lease::Lease;
 use crate::error::{HookError, Result};
 use crate::panics::{self, lock};
 use crate::report;
-use crate::retention::{self, StartPlan, ValidArtifact};
+use crate::retention::{self, Doubt, StartPlan, ValidArtifact};
 
 /// The newest valid artifacts of the previous run.
 pub(crate) struct Found {
@@ -61,22 +61,24 @@ pub(crate) fn read_latest_event(pipeline: &Pipeline, store: Lease) -> Result<Opt
 /// `output_name` returns the name of the mode's output for an epoch: a checkpoint or a snapshot.
 pub(crate) fn keep_newest(
     pipeline: &Pipeline,
-    present: Vec<ArtifactName>,
+    mut present: Vec<ArtifactName>,
     latest_handled: Option<u64>,
     output_name: fn(Epoch) -> ArtifactName,
 ) -> Result<Found> {
     let Verification {
         valid,
         mut failed,
+        ahead,
         checkpoints,
         snapshots,
-    } = verify_all(pipeline, &present)?;
+    } = verify_all(pipeline, &present, latest_handled)?;
+    present.retain(|name| ahead.iter().all(|(other, _)| other != name));
     let plan = plan_removals(pipeline, present, &valid, latest_handled);
 
     // An artifact that is about to be removed need not be valid.
     failed.retain(|(name, _)| !plan.remove.contains(name));
     let unverified = report_failures(pipeline, &failed, output_name);
-    for (name, doubt) in plan.doubtful {
+    for (name, doubt) in plan.doubtful.into_iter().chain(ahead) {
         pipeline.report_suspect(Stage::Start, name, doubt);
     }
 
@@ -102,6 +104,9 @@ pub(crate) fn keep_newest(
 struct Verification {
     valid: Vec<ValidArtifact>,
     failed: Vec<(ArtifactName, HookError)>,
+    /// The intact checkpoints from before a rollback. They replace nothing, and startup keeps them,
+    /// because they may have the only copy of some slivers.
+    ahead: Vec<(ArtifactName, Doubt)>,
     /// The details of the checkpoints in `valid`.
     checkpoints: Vec<(BoundaryRecord, FormatVersion)>,
     /// The details of the snapshots in `valid`.
@@ -109,7 +114,11 @@ struct Verification {
 }
 
 /// Verifies each finished checkpoint and snapshot. Fails only if the hook is shutting down.
-fn verify_all(pipeline: &Pipeline, present: &[ArtifactName]) -> Result<Verification> {
+fn verify_all(
+    pipeline: &Pipeline,
+    present: &[ArtifactName],
+    latest_handled: Option<u64>,
+) -> Result<Verification> {
     let artifacts = &pipeline.artifacts;
     let token = pipeline.scheduler.token();
     let mut results = Verification::default();
@@ -120,6 +129,10 @@ fn verify_all(pipeline: &Pipeline, present: &[ArtifactName]) -> Result<Verificat
                 // A crash is counted if the process ends while this guard exists.
                 let _attempt = artifacts.begin_attempt(name.epoch, Work::Produce)?;
                 let (boundary, version) = artifacts.valid_checkpoint(name.epoch)?;
+                if let Some(doubt) = doubt_if_ahead(pipeline, &boundary, latest_handled)? {
+                    results.ahead.push((name, doubt));
+                    return Ok(None);
+                }
                 results.checkpoints.push((boundary, version));
                 Ok(Some(boundary.event_index))
             }),
@@ -137,7 +150,7 @@ fn verify_all(pipeline: &Pipeline, present: &[ArtifactName]) -> Result<Verificat
 
         match verified {
             Ok(Some(event_index)) => results.valid.push(ValidArtifact { name, event_index }),
-            // A replayed boundary has replaced the snapshot since it was listed.
+            // The checkpoint is ahead, or a replayed boundary has replaced the listed snapshot.
             Ok(None) => {}
             // A boundary or the disk watch has removed the artifact since it was listed.
             Err(_) if artifacts.is_absent(name) => {}
@@ -149,6 +162,33 @@ fn verify_all(pipeline: &Pipeline, present: &[ArtifactName]) -> Result<Verificat
         return Err(HookError::Stopped);
     }
     Ok(results)
+}
+
+/// Returns a doubt if the checkpoint of `boundary` has a later event than the node's database.
+///
+/// A checkpoint flushes the database, so no crash can cause that. The boundary's own event is no
+/// evidence: a healthy database lags behind it by the events that change no table.
+fn doubt_if_ahead(
+    pipeline: &Pipeline,
+    boundary: &BoundaryRecord,
+    latest_handled: Option<u64>,
+) -> Result<Option<Doubt>> {
+    let BoundaryRecord {
+        epoch, event_index, ..
+    } = *boundary;
+    let Some(latest_handled) = latest_handled.filter(|&latest| latest < event_index) else {
+        return Ok(None);
+    };
+    // The node keeps running, and may have taken this checkpoint after `latest_handled` was read.
+    if pipeline.locks.latest_boundary() >= Some(epoch) {
+        return Ok(None);
+    }
+
+    let is_ahead = pipeline.artifacts.latest_event_in_checkpoint(epoch)? > Some(latest_handled);
+    Ok(is_ahead.then_some(Doubt::Ahead {
+        event_index,
+        latest_handled,
+    }))
 }
 
 /// Decides which artifacts to remove, and protects the files that the node may still need.

@@ -8,7 +8,7 @@ use node_hook::{Mode, SnapshotHook, Step};
 use prometheus::Registry;
 
 use crate::common::probe::{Gate, Recorder};
-use crate::common::{Hook, Node, set_latest_handled, written};
+use crate::common::{Hook, Node, boundary, set_latest_handled, written};
 use crate::in_front::{FILE_MODES, errors, hook, settings, write};
 use crate::writers::counted;
 
@@ -90,4 +90,62 @@ async fn hook_removes_an_old_snapshot_only_once_the_database_has_reached_a_newer
         assert_eq!(node.names(), kept.iter().map(name).collect::<Vec<_>>());
         assert_eq!(errors(&hook), 0.0);
     }
+}
+
+/// Takes the checkpoint of `epoch`, some events after the last one that changed the tables.
+async fn take_checkpoint(node: &Node, epoch: u32) {
+    set_latest_handled(&node.db, boundary(epoch).event_index - 10);
+    node.hook(Mode::Checkpoint).boundary(epoch).await;
+}
+
+#[tokio::test]
+async fn startup_keeps_the_current_and_the_later_checkpoint_after_a_rollback() {
+    let node = Node::new();
+    take_checkpoint(&node, 7).await;
+    take_checkpoint(&node, 6).await;
+
+    // The node is at its boundary, after it, and one change before the later checkpoint.
+    for latest_handled in [590, 650, 689] {
+        set_latest_handled(&node.db, latest_handled);
+        let hook = node.hook(Mode::Checkpoint);
+        hook.start().await;
+        assert_eq!(node.names(), ["checkpoint_epoch_6", "checkpoint_epoch_7"]);
+        assert_eq!(hook.metric("last_epoch"), Some(6.0));
+        assert_eq!(hook.failures_in("start"), 1.0);
+    }
+
+    // A healthy node is in this state if it crashes before it has removed the older checkpoint.
+    set_latest_handled(&node.db, 690);
+    let hook = node.hook(Mode::Checkpoint);
+    hook.start().await;
+    assert_eq!(node.names(), ["checkpoint_epoch_7"]);
+    assert_eq!(hook.failures(), 0.0);
+}
+
+#[tokio::test]
+async fn startup_writes_no_snapshot_from_a_checkpoint_that_is_ahead_of_the_database() {
+    for mode in FILE_MODES {
+        let node = Node::new();
+        take_checkpoint(&node, 7).await;
+        set_latest_handled(&node.db, 450);
+        node.hook(mode).start().await;
+        assert_eq!(node.names(), ["checkpoint_epoch_7"], "{mode}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn startup_does_not_take_a_concurrent_boundary_for_a_rollback() {
+    let node = Node::new();
+    take_checkpoint(&node, 6).await;
+    let (gate, keeper) = Gate::at(Step::ReadDirectory);
+    let hook = node.hook_with_probe(Mode::Checkpoint, gate);
+    hook.hook.start();
+    keeper.wait();
+
+    set_latest_handled(&node.db, 690);
+    hook.capture(boundary(7)).await;
+    keeper.open();
+    hook.hook.idle().await;
+    assert_eq!(node.names(), ["checkpoint_epoch_7"]);
+    assert_eq!(hook.failures(), 0.0);
 }
