@@ -391,6 +391,38 @@ fn publish_detects_that_the_node_stopped_writing_snapshots() {
 }
 
 #[test]
+fn status_and_publish_ignore_a_checkpoint_from_before_a_rollback() {
+    const OPTIONS: &str = "--guide --mode=checkpoint --settle";
+    // `publish` treats a checkpoint of the next epoch differently from a later one.
+    for later_epoch in [5, 7] {
+        let nodes = Nodes::new();
+        nodes.follow("b", &format!("{OPTIONS} --epochs=3"));
+        nodes.publish_peer();
+        nodes.follow("a", &format!("{OPTIONS} --epochs=2"));
+        let mut backup = nodes.files("a");
+        backup.retain(|path, _| path.parent() == Some(&nodes.path("a")));
+        nodes.follow("a", &format!("{OPTIONS} --epochs={}", later_epoch - 1));
+
+        nodes.lose_database("a");
+        for (path, bytes) in backup {
+            fs::write(path, bytes).unwrap();
+        }
+        assert_has(&nodes.run(STATUS, 1).0, "is behind: its database is at");
+
+        nodes.follow("a", &format!("{OPTIONS} --epochs=3"));
+        let (stdout, stderr) = nodes.run(STATUS, 0);
+        assert_has(&stdout, "agrees");
+        assert_has(&stderr, &format!("checkpoint_epoch_{later_epoch}, because"));
+        let metrics = fs::read_to_string(nodes.path("a.prom")).unwrap();
+        assert_has(&metrics, "blob_snapshot_node_epoch 4\n");
+
+        let stdout = nodes.runs_without_warning(PUBLISH);
+        assert!(!stdout.contains("has a checkpoint"), "{stdout}");
+        assert_eq!(nodes.listed(), [4]);
+    }
+}
+
+#[test]
 fn comparison_commands_explain_that_two_databases_stopped_at_different_events() {
     const APART: &str = "the databases are at different events";
     let nodes = Nodes::new();

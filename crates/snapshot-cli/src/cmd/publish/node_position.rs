@@ -165,9 +165,11 @@ pub(super) fn report_later_checkpoint(
     out: &mut Output,
 ) -> Result<()> {
     // An error is ignored here, because the search for `file` has already read this directory.
-    let mut later_checkpoints = artifacts::list(&db.join(SNAPSHOTS)).unwrap_or_default();
-    later_checkpoints.retain(|epoch, path| *epoch > file.epoch && path.is_dir());
-    let Some((&epoch, _)) = later_checkpoints.last_key_value() else {
+    let mut present = artifacts::list(&db.join(SNAPSHOTS)).unwrap_or_default();
+    present.retain(|epoch, path| *epoch > file.epoch && path.is_dir());
+    present.insert(file.epoch, file.path.clone());
+    artifacts::ignore_checkpoints_ahead_of(db, &mut present, out)?;
+    let Some(epoch) = present.into_keys().rfind(|epoch| *epoch > file.epoch) else {
         return Ok(());
     };
 

@@ -19,8 +19,9 @@ pub(crate) use self::digests::Digests;
 use crate::advice::storage_dir::{Contents, has_database};
 use crate::args::{OpenArgs, SNAPSHOTS, WalMode};
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::{Input, InputPath, Request};
-use crate::output::Output;
+use crate::input::{Boundary, Input, InputPath, NodeDatabase, Request};
+use crate::interrupt::causing_signal;
+use crate::output::{Escaped, Output};
 
 /// A restore appends this to the names of the artifacts that describe the replaced tables.
 pub(crate) const RENAMED_BY_RESTORE: &str = ".before-restore";
@@ -65,6 +66,41 @@ pub(crate) fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
         return Err(io::Error::other("the snapshots are in a subdirectory"));
     }
     Ok(artifacts)
+}
+
+/// Drops the newest entries of `artifacts` while they are checkpoints that the database `db` has
+/// not reached. The hook keeps such a checkpoint after a rollback, but the node is at an earlier
+/// artifact. The oldest artifact always stays, as evidence that a database is behind.
+pub(crate) fn ignore_checkpoints_ahead_of(
+    db: &Path,
+    artifacts: &mut BTreeMap<Epoch, PathBuf>,
+    out: &mut Output,
+) -> Result<()> {
+    let newest_first = artifacts.clone().into_iter().skip(1).rev();
+    let checkpoints: Vec<_> = newest_first.take_while(|(_, path)| path.is_dir()).collect();
+    if checkpoints.is_empty() {
+        return Ok(());
+    }
+    let position = match NodeDatabase::open(db, out) {
+        Ok(database) => database.position,
+        Err(error) if causing_signal(&error).is_some() => return Err(error),
+        // The commands report an unreadable database when they check its position.
+        Err(_) => return Ok(()),
+    };
+
+    for (epoch, path) in checkpoints {
+        let boundary = Boundary::of_artifact(&path).unwrap_or(Boundary::of_epoch(epoch));
+        if !position.is_behind(boundary) {
+            break;
+        }
+        out.note_once(&format!(
+            "ignoring {}, because the database is only {position} (docs/checkpoints.md, \"After a \
+             rollback\")",
+            Escaped(path.display())
+        ));
+        artifacts.remove(&epoch);
+    }
+    Ok(())
 }
 
 /// Fails if the snapshot directory `dir`, or the database directory that contains it, belongs to a

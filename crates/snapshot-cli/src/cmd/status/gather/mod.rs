@@ -99,7 +99,7 @@ impl<'a> Check<'a> {
         let mut sources = Sources::read(args, &mut facts, out)?;
         // The directory is listed last: a boundary during the run must not make the node appear to
         // be behind.
-        let mut node = Node::open(args, &mut facts)?;
+        let mut node = Node::open(args, &mut facts, out)?;
 
         // `--as-watch` imitates the script `blob-snapshot-watch`, which caches no answers.
         let cached_votes = if args.as_watch {

@@ -48,7 +48,8 @@ use crate::advice::storage_dir::has_database;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::artifacts::{
-    Digests, changed, list, restore_record, restored_snapshot, stamp_of,
+    Digests, changed, ignore_checkpoints_ahead_of, list, restore_record, restored_snapshot,
+    stamp_of,
 };
 use crate::input::{Boundary, InputPath, sha256};
 use crate::interrupt::causing_signal;
@@ -157,7 +158,7 @@ pub(super) struct Node {
 impl Node {
     /// Lists the artifacts of the present tables, and loads the saved records. Adds the node's
     /// newest epoch, its age and the last restore to `facts`.
-    pub(super) fn open(args: &StatusArgs, facts: &mut Facts) -> Result<Self> {
+    pub(super) fn open(args: &StatusArgs, facts: &mut Facts, out: &mut Output) -> Result<Self> {
         let dir = args.installation.snapshots.clone();
         let db = args.installation.db.clone();
         let state_dir = StateDir::find(args.state.clone())?;
@@ -189,6 +190,7 @@ impl Node {
         require_same_network(&present, facts)?;
         present.retain(|epoch, _| facts.is_possible(*epoch));
         select_artifacts_of_present_tables(&mut present, &dir, &db, restored)?;
+        ignore_checkpoints_ahead_of(&db, &mut present, out)?;
 
         let canonical = dir.canonicalize().unwrap_or(dir);
         let key = canonical.display().to_string();
