@@ -23,7 +23,7 @@ use super::oracle::Oracle;
 use super::report::{CRASHES, Finding};
 use super::surprises;
 use super::turns::GRACE;
-use crate::event::Event;
+use crate::event::{Event, EventKind};
 use crate::node::point::{Point, Stopped};
 use crate::node::{Boundary, Handled};
 
@@ -74,6 +74,33 @@ impl Member {
         Ok(reached.map_or(Epoch(0), |boundary| boundary.epoch))
     }
 
+    /// The latest epoch whose checkpoint has no event that the database lacks. This is later than
+    /// `reached_epoch` if the following epochs have no events.
+    fn last_checkpoint_reached(&self, oracle: &Oracle) -> Result<Epoch, Finding> {
+        let mut epoch = self.reached_epoch(oracle)?;
+        let tables = self.node.as_ref().context(Stopped)?.tables();
+        let latest_handled = tables.latest_handled_event_index();
+        for event in &oracle.events {
+            match event.kind {
+                _ if Some(event.index) <= latest_handled => {}
+                EventKind::EpochChangeStart(next) => epoch = next,
+                _ => break,
+            }
+        }
+        Ok(epoch)
+    }
+
+    /// Whether the node has a checkpoint that it has reached, and one from before a rollback.
+    pub(super) fn has_current_and_later_checkpoint(
+        &self,
+        oracle: &Oracle,
+    ) -> Result<bool, Finding> {
+        let reached = self.last_checkpoint_reached(oracle)?;
+        let artifacts = Artifacts::list(&self.hook_directory())?;
+        let epochs = || artifacts.epochs(ArtifactKind::Checkpoint);
+        Ok(epochs().any(|epoch| epoch <= reached) && epochs().any(|epoch| epoch > reached))
+    }
+
     /// The hook's metric of this name, which has no labels. An absent metric has the value 0.
     fn metric(&self, name: &str) -> Result<Metric, Finding> {
         let name = format!("walrus_blob_info_snapshot_{name}");
@@ -113,13 +140,19 @@ impl Member {
         let epoch = self.reached_epoch(oracle)?;
         let newest = Artifacts::list(&directory)?.newest(ArtifactKind::Snapshot);
         self.count_if(newest > Some(epoch), Reached::LaterFileAtStart);
+        let has_both = self.has_current_and_later_checkpoint(oracle)?;
+        let keeps_checkpoints = self.switch() == Some(Mode::Checkpoint);
+        self.count_if(
+            has_both && keeps_checkpoints,
+            Reached::LaterCheckpointAtStart,
+        );
 
         let mut state = self.injector.lock();
         state.needed.add(&directory, epoch)?;
         state.dangers.is_hook_off = self.switch().is_none();
         if self.switch() == Some(Mode::Live) {
             // This mode replaces a checkpoint with its snapshot.
-            state.needed.checkpoint = None;
+            state.needed.checkpoints.clear();
         }
         drop(state);
 
@@ -140,6 +173,13 @@ impl Member {
         // Startup keeps an older snapshot until the database has reached a newer one.
         artifacts.ignore(|name| {
             name.kind == ArtifactKind::Snapshot && !name.unfinished && name.epoch > epoch
+        });
+        // It also keeps a checkpoint from before a rollback.
+        let last_checkpoint = self.last_checkpoint_reached(oracle)?;
+        artifacts.ignore(|name| {
+            name.kind == ArtifactKind::Checkpoint
+                && !name.unfinished
+                && name.epoch > last_checkpoint
         });
         self.check_tidy(&artifacts)
     }
@@ -411,9 +451,12 @@ impl Member {
     /// Checks that the files that the node needs have stayed.
     pub(super) fn check_needed_files(&self, oracle: &Oracle) -> Result<(), Finding> {
         let reached = self.reached_epoch(oracle)?;
+        let last_checkpoint = self.last_checkpoint_reached(oracle)?;
+        let directory = self.hook_directory();
         let needed = &mut self.injector.lock().needed;
         needed.retain(|epoch| epoch >= reached);
-        needed.check(&self.hook_directory(), oracle)
+        needed.check_snapshots(&directory, oracle)?;
+        needed.check_checkpoints(&directory, last_checkpoint)
     }
 
     /// Shuts the hook down, and checks that it waits for its work and releases the database.

@@ -1,6 +1,6 @@
 //! Tracks the files that a node with the guide's set-up needs, and that no fault may take away.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
@@ -17,8 +17,8 @@ use super::report::Finding;
 pub(super) struct NeededFiles {
     /// The inode of each needed snapshot, which reveals a replacement with equal bytes.
     snapshots: BTreeMap<Epoch, u64>,
-    /// The epoch of the newest durable checkpoint. Only a later checkpoint may replace it.
-    pub(super) checkpoint: Option<Epoch>,
+    /// The epochs of the durable checkpoints that nothing has replaced.
+    pub(super) checkpoints: BTreeSet<Epoch>,
 }
 
 pub(super) fn snapshot_path(directory: &Path, epoch: Epoch) -> PathBuf {
@@ -47,8 +47,8 @@ impl NeededFiles {
         self.snapshots.retain(|&epoch, _| is_needed(epoch));
     }
 
-    /// Checks that the hook's `directory` still has each needed file, with the right bytes.
-    pub(super) fn check(&self, directory: &Path, oracle: &Oracle) -> Result<(), Finding> {
+    /// Checks that the hook's `directory` still has each needed snapshot, with the right bytes.
+    pub(super) fn check_snapshots(&self, directory: &Path, oracle: &Oracle) -> Result<(), Finding> {
         for (&epoch, &original) in &self.snapshots {
             let what = format!("the node's file of epoch {epoch}");
             let path = snapshot_path(directory, epoch);
@@ -58,15 +58,26 @@ impl NeededFiles {
             let expected = oracle.counted_file(epoch).unwrap_or_default();
             require_same(&what, &fs::read(&path)?, expected)?;
         }
+        Ok(())
+    }
 
+    /// Checks that only a later checkpoint has replaced a durable one. Checkpoints after the epoch
+    /// `reached` remain from before a rollback, and replace nothing.
+    pub(super) fn check_checkpoints(
+        &mut self,
+        directory: &Path,
+        reached: Epoch,
+    ) -> Result<(), Finding> {
         let artifacts = Artifacts::list(directory)?;
-        match self.checkpoint {
-            Some(epoch) if artifacts.newest(ArtifactKind::Checkpoint) < Some(epoch) => {
-                Err(Finding::Lost(format!(
-                    "the checkpoint of epoch {epoch} was durable, but there is only: {artifacts}"
-                )))
-            }
-            _ => Ok(()),
+        let present: BTreeSet<Epoch> = artifacts.epochs(ArtifactKind::Checkpoint).collect();
+        if let Some(current) = present.range(..=reached).next_back() {
+            self.checkpoints.retain(|epoch| epoch >= current);
+        }
+        match self.checkpoints.difference(&present).next() {
+            Some(epoch) => Err(Finding::Lost(format!(
+                "the checkpoint of epoch {epoch} was durable, but there is only: {artifacts}"
+            ))),
+            None => Ok(()),
         }
     }
 }
