@@ -337,7 +337,7 @@ fn disks(Context { sh, .. }: &Context<'_>) -> Result<()> {
 /// The programs that the steps `faults`, `power-loss` and `fleet` need.
 const PROGRAMS: [&str; 3] = ["blob-snapshot", "fault-injection", "reference-node"];
 
-/// Runs a sample of the cases of `cargo xtask faults`, in about a minute.
+/// Runs a sample of the cases of `cargo xtask faults`, in about two minutes.
 fn faults(Context { sh, .. }: &Context<'_>) -> Result<()> {
     let program = cargo::build(sh, Profile::Dev, &PROGRAMS)?.join("fault-injection");
     let bounds = [
@@ -346,7 +346,15 @@ fn faults(Context { sh, .. }: &Context<'_>) -> Result<()> {
         "--interleavings=100",
         "--random-kills=20",
     ];
-    Ok(cmd!(sh, "{program} {bounds...}").run()?)
+    cmd!(sh, "{program} {bounds...}").run()?;
+
+    // Most nodes run these commands unattended, but the sample has only a few cases of each.
+    let unattended = [
+        "--only=hook-guide-live",
+        "--only=status-agrees",
+        "--only=status-differs",
+    ];
+    Ok(cmd!(sh, "{program} --kinds=eio {unattended...}").run()?)
 }
 
 /// Simulates a power failure at a few points during each command, and after it has succeeded.

@@ -6,7 +6,7 @@
 //! `interleave` define the possible cases, this file selects among them, and `judge` finds
 //! violations.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
@@ -15,14 +15,14 @@ use std::time::Instant;
 use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum as _};
 use rand::Rng as _;
-use rand::seq::SliceRandom as _;
+use twox_hash::XxHash64;
 
 use super::commands::{self, Command, FaultKind, Promise};
 use super::fixtures::Fixtures;
 use super::interleave::{self, Answers, SCENARIOS, Scenario};
 use super::judge::{self, Baseline, Trial, Violations};
 use super::starting_node;
-use super::supervise::{Operation, Run};
+use super::supervise::Run;
 use super::worker::Worker;
 use crate::simulation;
 
@@ -265,7 +265,7 @@ fn select_cases<'a>(
     tally: &mut Tally<'a>,
 ) -> Result<Vec<Case<'a>>> {
     let mut faults = Vec::new();
-    // For each of the `faults`, what `--distinct` compares.
+    // For each of the `faults`: its command, its kind, and the signature of its operation.
     let mut signatures = Vec::new();
     let mut random_kills = Vec::new();
     let mut interleavings = Vec::new();
@@ -304,9 +304,10 @@ fn select_cases<'a>(
                 _ => {
                     let operations = baseline.operations(command, kind);
                     add_cases(&mut faults, fault, operations.len());
-                    let signature =
-                        |operation: &Operation| (&command.name, kind, operation.signature());
-                    signatures.extend(operations.into_iter().map(signature));
+                    for operation in operations {
+                        let signature = operation.signature(&worker.case_dir());
+                        signatures.push(format!("{} {kind:?} {signature}", command.name));
+                    }
                 }
             }
         }
@@ -324,23 +325,45 @@ fn select_cases<'a>(
         return Ok(vec![case.with_context(|| format!("no case {name}"))?]);
     }
 
-    let mut rng = crate::random(options.seed, 0);
-    let mut shuffled: Vec<_> = faults.into_iter().zip(signatures).collect();
-    shuffled.shuffle(&mut rng);
-    if options.distinct {
-        let mut seen = HashSet::new();
-        shuffled.retain(|(_, signature)| seen.insert(signature.clone()));
-        // Frequent operations are now at the front, where `--count` would prefer them.
-        shuffled.shuffle(&mut rng);
-    }
-    let mut faults: Vec<_> = shuffled.into_iter().map(|(case, _)| case).collect();
+    let order = sampling_order(&signatures, options.seed, options.distinct);
+    let mut faults: Vec<_> = order.iter().map(|&index| faults[index].clone()).collect();
     if options.count == Some(0) {
         print_case_counts(commands, &faults);
     }
-    interleavings.shuffle(&mut rng);
+    interleavings.sort_by_cached_key(|case| rank(&case.name(), options.seed));
     faults.truncate(options.count.unwrap_or(usize::MAX));
     interleavings.truncate(options.interleavings);
     Ok([faults, random_kills, interleavings].concat())
+}
+
+/// The indices of `signatures` in a random order, with only one index for each signature if
+/// `is_distinct` is set.
+///
+/// The number of a program's operations varies between runs. So a case's rank depends only on its
+/// signature, and on how often that signature has occurred before.
+fn sampling_order(signatures: &[String], seed: u64, is_distinct: bool) -> Vec<usize> {
+    let mut occurrences: HashMap<&str, usize> = HashMap::new();
+    let mut ranks = Vec::new();
+    for signature in signatures {
+        let occurrence = occurrences.entry(signature).or_default();
+        *occurrence += 1;
+        ranks.push(rank(&format!("{signature} {occurrence}"), seed));
+    }
+
+    let mut order: Vec<usize> = (0..signatures.len()).collect();
+    order.sort_by_key(|&index| ranks[index]);
+    if is_distinct {
+        let mut seen = HashSet::new();
+        order.retain(|&index| seen.insert(&signatures[index]));
+        // Frequent operations are now at the front, where `--count` would prefer them.
+        order.sort_by_cached_key(|&index| rank(&signatures[index], seed));
+    }
+    order
+}
+
+/// A random number that depends only on `description` and `seed`.
+fn rank(description: &str, seed: u64) -> u64 {
+    XxHash64::oneshot(seed, description.as_bytes())
 }
 
 /// Runs and judges a case. Returns `None` if the program ended before operation number `case.at`.
@@ -400,7 +423,51 @@ fn run_single_case(worker: &Worker<'_>, case: &Case<'_>, seed: u64) -> Result<bo
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
+    use crate::faults::supervise::Operation;
+    use crate::faults::syscalls::Class;
+
+    #[test]
+    fn fault_sample_stays_the_same_if_a_run_has_more_operations() {
+        let sample = |writes_to_log: usize, seed: u64, is_distinct: bool| {
+            let mut signatures = vec!["write LOG".to_owned(); writes_to_log];
+            signatures.extend(('a'..='z').map(|name| format!("fsync {name}")));
+            let order = sampling_order(&signatures, seed, is_distinct).into_iter();
+            let mut sample: Vec<_> = order.map(|index| signatures[index].clone()).collect();
+            sample.retain(|signature| is_distinct || signature != "write LOG");
+            sample
+        };
+        for is_distinct in [true, false] {
+            assert_eq!(sample(3, 1, is_distinct), sample(4, 1, is_distinct));
+            assert_ne!(sample(3, 1, is_distinct), sample(3, 2, is_distinct));
+        }
+    }
+
+    #[test]
+    fn fault_signature_omits_the_parts_of_a_path_that_vary_between_runs() {
+        let root = Path::new("/faults-aB3xYz/case");
+        for (path, expected) in [
+            ("db/000012.sst", "openat db/.sst"),
+            (
+                "db/blob-snapshot-Qr7stU/LOG",
+                "openat db/blob-snapshot-/LOG",
+            ),
+            (".out.bin.1f-00c0ffee00c0ffee.tmp", "openat .out.bin"),
+            ("out.bin.tmp", "openat out.bin.tmp"),
+        ] {
+            let operation = Operation {
+                name: "openat",
+                class: Class::Make,
+                path: root.join(path),
+                inode: None,
+                is_on_main_thread: true,
+                has_injected_error: false,
+            };
+            assert_eq!(operation.signature(root), expected);
+        }
+    }
 
     #[test]
     fn command_to_reproduce_a_random_kill_includes_the_seed_and_the_number_of_kills() {
