@@ -22,7 +22,7 @@ use super::fixtures::Fixtures;
 use super::interleave::{self, Answers, SCENARIOS, Scenario};
 use super::judge::{self, Baseline, Trial, Violations};
 use super::starting_node;
-use super::supervise::Run;
+use super::supervise::{Operation, Run};
 use super::worker::Worker;
 use crate::simulation;
 
@@ -75,7 +75,8 @@ enum Disturbance {
 struct Case<'a> {
     command: &'a Command,
     disturbance: Disturbance,
-    /// The number of the disturbed operation, from 1. For a random kill, it seeds the delay.
+    /// The number of the disturbed operation in an undisturbed run, from 1. For a random kill, it
+    /// seeds the delay.
     at: usize,
 }
 
@@ -304,8 +305,7 @@ fn select_cases<'a>(
                 _ => {
                     let operations = baseline.operations(command, kind);
                     add_cases(&mut faults, fault, operations.len());
-                    for operation in operations {
-                        let signature = operation.signature(&worker.case_dir());
+                    for Operation { signature, .. } in operations {
                         signatures.push(format!("{} {kind:?} {signature}", command.name));
                     }
                 }
@@ -385,7 +385,11 @@ fn run_case(worker: &Worker<'_>, case: &Case<'_>, seed: u64) -> Result<Option<(R
         let share = crate::random(seed, at as u64).random_range(0.0..1.1);
         worker.run_with_time_limit(command, baseline.duration.mul_f64(share))?
     } else {
-        let run = worker.run_command(command, kind.classes(), Some((at, kind.fault())))?;
+        let (signature, occurrence) = baseline.identify(command, kind, at);
+        let fault = Some((occurrence, kind.fault()));
+        let run = worker
+            .aiming_at(signature)
+            .run_command(command, kind.classes(), fault)?;
         if run.faulted_operation.is_none() {
             return Ok(None);
         }
@@ -423,11 +427,7 @@ fn run_single_case(worker: &Worker<'_>, case: &Case<'_>, seed: u64) -> Result<bo
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use super::*;
-    use crate::faults::supervise::Operation;
-    use crate::faults::syscalls::Class;
 
     #[test]
     fn fault_sample_stays_the_same_if_a_run_has_more_operations() {
@@ -442,30 +442,6 @@ mod tests {
         for is_distinct in [true, false] {
             assert_eq!(sample(3, 1, is_distinct), sample(4, 1, is_distinct));
             assert_ne!(sample(3, 1, is_distinct), sample(3, 2, is_distinct));
-        }
-    }
-
-    #[test]
-    fn fault_signature_omits_the_parts_of_a_path_that_vary_between_runs() {
-        let root = Path::new("/faults-aB3xYz/case");
-        for (path, expected) in [
-            ("db/000012.sst", "openat db/.sst"),
-            (
-                "db/blob-snapshot-Qr7stU/LOG",
-                "openat db/blob-snapshot-/LOG",
-            ),
-            (".out.bin.1f-00c0ffee00c0ffee.tmp", "openat .out.bin"),
-            ("out.bin.tmp", "openat out.bin.tmp"),
-        ] {
-            let operation = Operation {
-                name: "openat",
-                class: Class::Make,
-                path: root.join(path),
-                inode: None,
-                is_on_main_thread: true,
-                has_injected_error: false,
-            };
-            assert_eq!(operation.signature(root), expected);
         }
     }
 

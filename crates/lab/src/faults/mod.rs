@@ -122,6 +122,7 @@ fn watch(
         environment: &[],
         watched: &below.canonicalize()?,
         classes: kind.map_or(Class::ALL, FaultKind::classes),
+        aim: None,
         output: output.path(),
         limit: supervise::TIME_LIMIT,
     };

@@ -12,8 +12,8 @@ use super::supervise::{Exit, Fault, Operation, Run, THIS_BINARY};
 use super::worker::Worker;
 use crate::node::families::Contents;
 
-/// Runs the repair `command`, and starts a node before operation number `at`. Returns the
-/// violations, or `None` if the repair exited before that operation.
+/// Runs the repair `command`, and starts a node before operation number `at` of `baseline`. Returns
+/// the violations, or `None` if the repair did not reach that operation.
 pub(crate) fn run_case(
     worker: &Worker<'_>,
     command: &Command,
@@ -27,7 +27,11 @@ pub(crate) fn run_case(
         Ok(())
     };
     let classes = FaultKind::Node.classes();
-    let run = worker.run_command(command, classes, Some((at, Fault::Meanwhile(&mut start))))?;
+    let (signature, occurrence) = baseline.identify(command, FaultKind::Node, at);
+    let fault = Some((occurrence, Fault::Meanwhile(&mut start)));
+    let run = worker
+        .aiming_at(signature)
+        .run_command(command, classes, fault)?;
     let Some(mut node) = node else {
         return Ok(None);
     };
@@ -52,9 +56,12 @@ pub(crate) fn run_case(
             operation.name == "openat" && path.as_os_str() == database.join(".").as_os_str();
         path.starts_with(&database) && !is_lock && !opens_anonymous_file
     };
-    // `at` counts from 1.
-    let later_operations = &run.operations[at - 1..];
-    if has_started && let Some(change) = later_operations.iter().find(changes_database) {
+    let mut seen = 0;
+    let mut later_operations = run.operations.iter().skip_while(|operation| {
+        seen += usize::from(operation.signature == signature);
+        seen < occurrence
+    });
+    if has_started && let Some(change) = later_operations.find(changes_database) {
         let path = change.path.display();
         violations.push(format!("{} of {path} while a node runs", change.name));
     }

@@ -26,13 +26,28 @@ pub(crate) struct Worker<'a> {
     pub(crate) fixtures: &'a Fixtures,
     /// Contains the directory `case` and the output of programs.
     dir: PathBuf,
+    /// See [`Plan::aim`].
+    aim: Option<&'a str>,
 }
 
 impl<'a> Worker<'a> {
     pub(crate) fn new(fixtures: &'a Fixtures, dir: &Path) -> Result<Self> {
         fs::create_dir_all(dir)?;
         let dir = dir.canonicalize()?;
-        Ok(Self { fixtures, dir })
+        Ok(Self {
+            fixtures,
+            dir,
+            aim: None,
+        })
+    }
+
+    /// A worker in the same directory, whose faults count only operations with this `signature`.
+    pub(crate) fn aiming_at(&self, signature: &'a str) -> Self {
+        Self {
+            fixtures: self.fixtures,
+            dir: self.dir.clone(),
+            aim: Some(signature),
+        }
     }
 
     /// The directory in which the command runs.
@@ -123,6 +138,7 @@ impl<'a> Worker<'a> {
             environment: &network::environment(&self.case_dir()),
             watched: &self.case_dir().join(watched_path),
             classes,
+            aim: self.aim,
             output: &self.dir,
             limit,
         };

@@ -32,6 +32,15 @@ result=$("$REAL" "$@") || exit
 echo "$result" | sed 's/^next:.*/next: start the node/'
 "#;
 
+/// A program that writes in place, and has 20 more operations in its first run than in later ones.
+const UNSTEADY: &str = r#"#!/bin/sh
+[ "$1" = convert ] || exec "$REAL" "$@"
+if mkdir "$0.has-run" 2> /dev/null; then
+    for i in $(seq 20); do rm -f "absent-$i"; done
+fi
+exec "$REAL" convert "$2" --framing counted -o - > out.bin
+"#;
+
 /// The real `blob-snapshot`, which is built beside the programs of this crate.
 fn real() -> PathBuf {
     Path::new(env!("CARGO_BIN_EXE_fault-injection")).with_file_name("blob-snapshot")
@@ -110,6 +119,19 @@ fn fault_injection_reproducibly_detects_a_command_that_writes_non_atomically() {
         .nth(2)
         .expect("the campaign's own");
     fs::remove_dir_all(root).unwrap();
+}
+
+#[test]
+fn fault_injection_finds_its_operation_although_the_number_of_operations_varies() {
+    let dir = tempfile::tempdir().unwrap();
+    let program = script(dir.path(), UNSTEADY);
+    let output = campaign(&program, &["--only", "convert", "--kinds", "kill"]);
+    let text = text(&output);
+    // Only the operations after the first 20 concern the output.
+    let cases = text.split("violation: convert/kill/").skip(1);
+    let number = |case: &str| case.split(':').next().unwrap().parse::<usize>().unwrap();
+    let first = cases.map(number).min();
+    assert!(first > Some(20), "{text}");
 }
 
 #[test]

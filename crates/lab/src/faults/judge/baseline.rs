@@ -82,9 +82,19 @@ impl Baseline {
         let classes = kind.classes();
         let watched_path = command.watched_path(Some(&kind.fault()));
         let can_get_fault = |operation: &&Operation| {
-            classes.contains(&operation.class)
-                && operation.path.to_string_lossy().contains(watched_path)
+            let mut ancestors = operation.path.ancestors();
+            classes.contains(&operation.class) && ancestors.any(|dir| dir.ends_with(watched_path))
         };
         self.run.operations.iter().filter(can_get_fault).collect()
+    }
+
+    /// The signature of number `at` of those operations, and its number among the operations with
+    /// that signature. These find the operation in a run whose threads take other turns.
+    pub(crate) fn identify(&self, command: &Command, kind: FaultKind, at: usize) -> (&str, usize) {
+        let operations = self.operations(command, kind);
+        let signature = &operations[at - 1].signature;
+        let so_far = operations[..at].iter();
+        let occurrence = so_far.filter(|other| other.signature == *signature).count();
+        (signature, occurrence)
     }
 }
