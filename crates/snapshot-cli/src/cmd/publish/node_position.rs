@@ -168,7 +168,8 @@ pub(super) fn report_later_checkpoint(
     let mut present = artifacts::list(&db.join(SNAPSHOTS)).unwrap_or_default();
     present.retain(|epoch, path| *epoch > file.epoch && path.is_dir());
     present.insert(file.epoch, file.path.clone());
-    artifacts::ignore_checkpoints_ahead_of(db, &mut present, out)?;
+    let read_position = |out: &mut Output| Ok(NodeDatabase::open(db, out)?.position);
+    artifacts::ignore_checkpoints_ahead_of(read_position, &mut present, out)?;
     let Some(epoch) = present.into_keys().rfind(|epoch| *epoch > file.epoch) else {
         return Ok(());
     };

@@ -19,7 +19,7 @@ pub(crate) use self::digests::Digests;
 use crate::advice::storage_dir::{Contents, has_database};
 use crate::args::{OpenArgs, SNAPSHOTS, WalMode};
 use crate::error::{CliError, FailureKind, Result};
-use crate::input::{Boundary, Input, InputPath, NodeDatabase, Request};
+use crate::input::{Boundary, Input, InputPath, Position, Request};
 use crate::interrupt::causing_signal;
 use crate::output::{Escaped, Output};
 
@@ -68,11 +68,13 @@ pub(crate) fn list(dir: &Path) -> io::Result<BTreeMap<Epoch, PathBuf>> {
     Ok(artifacts)
 }
 
-/// Drops the newest entries of `artifacts` while they are checkpoints that the database `db` has
+/// Drops the newest entries of `artifacts` while they are checkpoints that the node's database has
 /// not reached. The hook keeps such a checkpoint after a rollback, but the node is at an earlier
 /// artifact. The oldest artifact always stays, as evidence that a database is behind.
+///
+/// `read_position` reads the database's WAL, so it is called only if there is such a candidate.
 pub(crate) fn ignore_checkpoints_ahead_of(
-    db: &Path,
+    read_position: impl FnOnce(&mut Output) -> Result<Position>,
     artifacts: &mut BTreeMap<Epoch, PathBuf>,
     out: &mut Output,
 ) -> Result<()> {
@@ -81,8 +83,8 @@ pub(crate) fn ignore_checkpoints_ahead_of(
     if checkpoints.is_empty() {
         return Ok(());
     }
-    let position = match NodeDatabase::open(db, out) {
-        Ok(database) => database.position,
+    let position = match read_position(out) {
+        Ok(position) => position,
         Err(error) if causing_signal(&error).is_some() => return Err(error),
         // The commands report an unreadable database when they check its position.
         Err(_) => return Ok(()),

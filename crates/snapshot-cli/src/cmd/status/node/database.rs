@@ -19,8 +19,8 @@ pub(crate) use self::without_rocksdb::{
 use crate::advice::procedure::LostWrites;
 use crate::advice::storage_dir::{has_database, is_rocksdb_file, names_in};
 use crate::error::{CliError, Result};
-use crate::input::NodeDatabase;
 use crate::input::artifacts::{changed, stamp_of};
+use crate::input::{NodeDatabase, Position};
 use crate::output::{Output, one_line};
 
 /// The node's database. It is opened on first use and then stays open, because opening it reads a
@@ -61,6 +61,14 @@ impl LazyDatabase {
                 .inspect_err(|_| self.has_failed = true)?,
         };
         Ok(self.opened.insert(database))
+    }
+
+    /// Opens the database for its position. A failure is not recorded, because the caller does not
+    /// report it.
+    pub(crate) fn position(&mut self, db: &Path, out: &mut Output) -> Result<Position> {
+        let position = self.open(db, out).map(|database| database.position);
+        self.has_failed = false;
+        position
     }
 
     pub(crate) const fn is_open(&self) -> bool {

@@ -169,7 +169,7 @@ impl Node {
         if args.snapshot_dir.is_some() {
             skipped = SkippedFiles::in_dir(&dir, !present.is_empty());
         }
-        let database = LazyDatabase::new(&db, args.snapshot_dir.is_some());
+        let mut database = LazyDatabase::new(&db, args.snapshot_dir.is_some());
 
         // `--as-watch` imitates the script `blob-snapshot-watch`, which ignores restores.
         let mut restored = None;
@@ -190,7 +190,7 @@ impl Node {
         require_same_network(&present, facts)?;
         present.retain(|epoch, _| facts.is_possible(*epoch));
         select_artifacts_of_present_tables(&mut present, &dir, &db, restored)?;
-        ignore_checkpoints_ahead_of(&db, &mut present, out)?;
+        ignore_checkpoints_ahead_of(|out| database.position(&db, out), &mut present, out)?;
 
         let canonical = dir.canonicalize().unwrap_or(dir);
         let key = canonical.display().to_string();
