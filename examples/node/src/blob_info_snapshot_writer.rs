@@ -212,12 +212,12 @@ pub(super) async fn spawn_publication(node: &Arc<StorageNodeInner>, epoch: Epoch
 
 /// How `start_hook` gets its settings in a node that has the optional section.
 #[cfg(all(target_os = "linux", not(msim)))]
-#[allow(dead_code, reason = "this node follows the guide's main path")]
 fn settings_from_section(
     config: &super::StorageNodeConfig,
     mode: Option<node_hook::Mode>,
     is_enabled: bool,
 ) -> node_hook::BlobInfoSnapshotConfig {
+    #![allow(dead_code, reason = "this node follows the guide's main path")]
     #![allow(clippy::let_and_return, reason = "the guide shows the statement")]
     // hook
     let mut section = config.blob_info_snapshot_hook;
