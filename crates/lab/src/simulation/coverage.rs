@@ -28,7 +28,6 @@ states! {
     Rollback => "rollback to a backup",
     LaterFileAtBoundary => "a boundary finds a file of a later epoch",
     LaterFileAtStart => "startup finds a file of a later epoch",
-    LaterCheckpointAtStart => "startup finds the current and a later checkpoint",
     SwitchToLive => "switch to live",
     SwitchToCheckpoint => "switch to checkpoint",
     SwitchOff => "switch off",

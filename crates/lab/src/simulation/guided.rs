@@ -140,12 +140,12 @@ impl Member {
         let epoch = self.reached_epoch(oracle)?;
         let newest = Artifacts::list(&directory)?.newest(ArtifactKind::Snapshot);
         self.count_if(newest > Some(epoch), Reached::LaterFileAtStart);
-        let has_both = self.has_current_and_later_checkpoint(oracle)?;
         let keeps_checkpoints = self.switch() == Some(Mode::Checkpoint);
-        self.count_if(
-            has_both && keeps_checkpoints,
-            Reached::LaterCheckpointAtStart,
-        );
+        if keeps_checkpoints && self.has_current_and_later_checkpoint(oracle)? {
+            // This is too rare to be a `Reached` state, which any 300 seeds must reach.
+            let stats = &mut self.injector.lock().stats;
+            stats.add("rollbacks: startup finds two checkpoints", 1);
+        }
 
         let mut state = self.injector.lock();
         state.needed.add(&directory, epoch)?;
