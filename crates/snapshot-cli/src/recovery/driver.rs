@@ -19,7 +19,6 @@ use std::time::Instant;
 
 use snapshot_file::{BoundaryRecord, Progress, SnapshotSummary, filesystem};
 use snapshot_format::{FormatVersion, Versioned};
-use snapshot_store::WalRecovery;
 use snapshot_store::restore::{
     self, BlobCounts, Destination, Plan, RestoreError, RestoreReport, RestoreWarning, Source,
     Tables, TargetLock,
@@ -59,8 +58,7 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
     let destination = reporter
         .meter
         .stages(|progress| examine(request, progress))?;
-    recovery.outcome.has_damaged_wal =
-        request.options.wal_recovery == WalRecovery::PointInTime && destination.has_damaged_wal();
+    recovery.outcome.has_damaged_wal = destination.has_damaged_log();
 
     let result = match &request.origin {
         RestoreInput::Files(files, requirement) => {

@@ -130,11 +130,12 @@ impl Destination {
         run.preflight.require_clear()
     }
 
-    /// Whether the write-ahead log is damaged, and the options tolerate that.
+    /// Whether a write-ahead log is corrupt or missing, and the options tolerate that. An incomplete
+    /// last record does not count.
     #[doc(hidden)]
     #[must_use]
-    pub const fn has_damaged_wal(&self) -> bool {
-        self.0.target.wal.is_corrupt
+    pub fn has_damaged_log(&self) -> bool {
+        self.0.target.wal.has_damaged_log()
     }
 
     /// Calls [`Self::require_clear`] and returns the target's lock, so that the caller can write

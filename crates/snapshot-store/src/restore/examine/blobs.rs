@@ -209,8 +209,8 @@ impl Scanned {
 
         if self.shows_lost_writes() {
             causes.push(format!(
-                "{} of {} rows cannot be merged: they probably depend on writes that the WAL has \
-                 lost; see docs/recovery.md, \"A damaged WAL\"",
+                "{} of {} rows cannot be merged: an earlier write is missing, as with incomplete \
+                 history, or after a damaged WAL; see docs/recovery.md, \"A damaged WAL\"",
                 self.rows_after_lost_writes, self.rows
             ));
         }

@@ -157,6 +157,12 @@ impl TargetWal {
         &self.remaining
     }
 
+    /// Whether the tolerated damage is worse than an incomplete last record.
+    pub(in crate::restore) fn has_damaged_log(&self) -> bool {
+        let is_torn_tail = self.loss.as_ref().is_some_and(|loss| loss.is_torn_tail);
+        self.is_corrupt && (self.has_gap || !is_torn_tail)
+    }
+
     /// Whether the restore gives up writes that the node may have acknowledged. A blob can then
     /// have its slivers or its flag `is_metadata_stored`, but not its metadata.
     pub(super) const fn gives_up_writes(&self) -> bool {

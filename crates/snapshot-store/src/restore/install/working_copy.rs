@@ -88,10 +88,9 @@ impl<'a> WorkingCopy<'a> {
             progress,
         )?;
 
-        // A record in the manifest accepts any lost writes, so that a gap in the WAL is not
-        // reported again, and a repeated repair still warns of lost metadata. RocksDB drops the
-        // record when it rewrites the manifest, so the record of an earlier repair must be written
-        // again too.
+        // Record in the manifest that the loss of writes is accepted. Readers then ignore a gap in
+        // the WAL, and a repeated repair warns of lost metadata again. RocksDB drops the record
+        // when it rewrites the manifest, so an earlier repair's record must be written again too.
         if target.has_lost_writes {
             rocksdb_logs::accept_logs(&copy, target.wal.remaining())
                 .map_err(cannot("record the remaining logs in", &copy))?;
