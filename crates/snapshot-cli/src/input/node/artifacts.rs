@@ -78,7 +78,8 @@ pub(crate) fn ignore_checkpoints_ahead_of(
     artifacts: &mut BTreeMap<Epoch, PathBuf>,
     out: &mut Output,
 ) -> Result<()> {
-    let newest_first = artifacts.clone().into_iter().skip(1).rev();
+    let all_but_oldest = artifacts.clone().into_iter().skip(1);
+    let newest_first = all_but_oldest.rev();
     let checkpoints: Vec<_> = newest_first.take_while(|(_, path)| path.is_dir()).collect();
     if checkpoints.is_empty() {
         return Ok(());

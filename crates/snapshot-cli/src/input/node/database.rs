@@ -90,12 +90,14 @@ mod with_rocksdb {
             let name = Escaped(db.display());
             for warning in database.opened.warnings() {
                 match warning {
+                    // The caller reports this.
                     OpenWarning::DamagedWal { .. } if database.corrupt_log.is_some() => {}
                     OpenWarning::DamagedWal { .. } | OpenWarning::KilledWrite { .. }
                         if !has_corrupt_record =>
                     {
                         out.note_once(TORN_TAIL_IS_IGNORED);
                     }
+                    // This includes a corrupt record that shows no loss, as in a block's padding.
                     _ => out.warn_once(format!("{name}: {warning}")),
                 }
             }

@@ -153,6 +153,8 @@ fn lost_writes_are_not_reported_for_an_incomplete_last_record() {
             "check db --wal-recovery point-in-time",
         ],
     );
+    let dry_run = printed(&host.run(&format!("{WAL_REPAIR} --dry-run")).exits(0));
+    assert!(!dry_run.contains(DO_NOT_START), "{dry_run}");
 }
 
 #[test]
@@ -324,6 +326,26 @@ fn status_keeps_failing_if_the_node_starts_on_a_log_that_was_seen_damaged() {
         assert_next_step_lists_metadata(&follow(&host, &dry_run));
         host.run(STATUS).exits(0);
     }
+}
+
+#[test]
+fn status_reports_a_corrupt_log_that_it_meets_while_placing_a_later_checkpoint() {
+    let host = stopped_node();
+    host.take_checkpoint(CHECKPOINT);
+    host.write_boundary(CHECKPOINT, 1);
+    let earlier = "db/blob_info_snapshots/snapshot_epoch_5.bin";
+    fs::rename(host.path(SNAPSHOT), host.path(earlier)).expect("renamed");
+    let node = host.open("db");
+    for key in ["a", "b", "c"] {
+        node.put(key, [7; 200]).expect("written");
+    }
+
+    // The first run saves that the running node has reached its checkpoint.
+    let status = "status --config node.yaml --reference reference --state state --n-shards 10";
+    fs::remove_file(host.path("blob-snapshot-peers")).expect("removed");
+    host.run(status).exits(0);
+    corrupt_log(&host);
+    host.run(status).refused(3, &[DO_NOT_START]);
 }
 
 #[test]

@@ -227,12 +227,10 @@ impl<'a> Check<'a> {
     /// Checks that the node's database has reached its newest snapshot and has lost no writes, then
     /// closes the database.
     pub(super) fn check_database(&mut self, out: &mut Output) -> Result<()> {
-        let seen_damage = SeenDamage::load(&self.node);
-        if seen_damage.is_some() {
-            self.node.database.needs_reading = true;
-        }
+        let seen_damage = SeenDamage::load(self.args.state.clone(), &self.node)?;
+        self.node.database.needs_reading |= seen_damage.exists();
         let state = position::check(self.args, &mut self.node, out);
-        let remembered = seen_damage::update(seen_damage, &mut self.node, out);
+        let remembered = seen_damage.update(&mut self.node, out);
         self.node.database.close();
         self.facts.database = state?;
 

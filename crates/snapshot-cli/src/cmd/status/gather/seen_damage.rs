@@ -4,8 +4,12 @@
 //! can restart the node before anyone has read the alert, so the alert must outlast that start. It
 //! ends with a repair or a new database, or if the damage goes away without a start. For example,
 //! the operator may put a missing log back.
+//!
+//! The timer shares this record with runs by hand, because the operator answers the timer's alert
+//! with such a run.
 
 use std::fs;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
@@ -14,73 +18,96 @@ use crate::advice::procedure::{LostWrites, Procedure};
 use crate::cmd::status::node::Node;
 use crate::cmd::status::node::database::tables_id;
 use crate::cmd::status::node::replaced::database_identity;
+use crate::cmd::status::node::state_dir::StateDir;
 use crate::error::{CliError, FailureKind, Result};
 use crate::output::Output;
 
 const FILE: &str = "damaged-wal.json";
 
-/// The state of the database when its damaged log was seen.
-#[derive(PartialEq, Eq, Serialize, Deserialize)]
+/// What earlier runs have seen of the node's WAL.
 pub(super) struct SeenDamage {
+    dir: StateDir,
+    /// The database when its damaged log was seen. `None` if no run has seen any, or if the tables
+    /// were replaced since.
+    damaged: Option<DatabaseVersion>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct DatabaseVersion {
     /// The text of RocksDB's file `CURRENT`, which changes with each successful start.
     current: String,
-    /// These two change with a repair, and with a new database or a backup.
+    /// This changes with a repair.
     tables_id: u32,
+    /// This changes with a new database, or one from a backup.
     identity: Option<String>,
 }
 
-impl SeenDamage {
-    /// The damage that an earlier run has seen, unless the node's tables were replaced since.
-    pub(super) fn load(node: &Node) -> Option<Self> {
-        let seen: Self = node.state_dir.load(FILE, &node.key)?;
-        let now = Self::of_present_database(node)?;
-        (seen.tables_id == now.tables_id && seen.identity == now.identity).then_some(seen)
-    }
-
-    fn of_present_database(node: &Node) -> Option<Self> {
+impl DatabaseVersion {
+    fn of(node: &Node) -> Option<Self> {
         Some(Self {
             current: fs::read_to_string(node.db.join("CURRENT")).ok()?,
             tables_id: tables_id(&node.db)?,
             identity: database_identity(&node.db),
         })
     }
+
+    fn has_tables_of(&self, node: &Node) -> bool {
+        Self::of(node)
+            .is_some_and(|now| now.tables_id == self.tables_id && now.identity == self.identity)
+    }
 }
 
-/// Saves the damage that this run has found, or applies the damage that was `seen` earlier. Call
-/// this after the database has been read, and before it is closed.
-pub(super) fn update(seen: Option<SeenDamage>, node: &mut Node, out: &mut Output) -> Result<()> {
-    let is_damaged = matches!(node.database.lost_writes, Some((LostWrites::DamagedLog, _)));
-    if !is_damaged && seen.is_none() {
-        return Ok(());
-    }
-    let Some(now) = SeenDamage::of_present_database(node) else {
-        return Ok(());
-    };
-    let Some(seen) = seen else {
-        return node.state_dir.save(FILE, &node.key, &now, out);
-    };
-
-    let has_started_since = seen != now;
-    if has_started_since && node.database.lost_writes.is_none() {
-        let error = error_after_start(node);
-        node.database.lost_writes = Some((LostWrites::BeforeLastStart, error));
+impl SeenDamage {
+    /// Loads the record of `node`. `state` is the value of `--state`.
+    pub(super) fn load(state: Option<PathBuf>, node: &Node) -> Result<Self> {
+        let dir = StateDir::find_shared_with_timer(state)?;
+        let saved: Option<DatabaseVersion> = dir.load(FILE, &node.key);
+        let damaged = saved.filter(|saved| saved.has_tables_of(node));
+        Ok(Self { dir, damaged })
     }
 
-    // An open database has intact logs.
-    if !has_started_since && node.database.is_open() {
-        let no_damage = None::<SeenDamage>;
-        return node.state_dir.save(FILE, &node.key, &no_damage, out);
+    pub(super) const fn exists(&self) -> bool {
+        self.damaged.is_some()
     }
-    Ok(())
-}
 
-fn error_after_start(node: &Node) -> CliError {
-    let message = "the node's database may have lost writes: an earlier run found a corrupt or \
-        missing log, and the node has started since";
-    let advice = format!(
-        "if the intact log was put back before that start, delete {}; otherwise {}",
-        quoted_path(&node.state_dir.path.join(FILE)),
-        Procedure::for_lost_writes(LostWrites::BeforeLastStart)
-    );
-    CliError::new(FailureKind::Database, message).advise(advice)
+    /// Saves the damage that this run has found, or applies the damage that an earlier run has
+    /// seen. Call this after the database has been read, and before it is closed.
+    pub(super) fn update(&self, node: &mut Node, out: &mut Output) -> Result<()> {
+        self.dir.require_readable()?;
+        let is_damaged = matches!(node.database.lost_writes, Some((LostWrites::DamagedLog, _)));
+        if !is_damaged && !self.exists() {
+            return Ok(());
+        }
+        let Some(now) = DatabaseVersion::of(node) else {
+            return Ok(());
+        };
+        let Some(damaged) = &self.damaged else {
+            return self.dir.save(FILE, &node.key, &now, out);
+        };
+
+        let has_started_since = damaged.current != now.current;
+        if has_started_since && node.database.lost_writes.is_none() {
+            let error = self.error_after_start();
+            node.database.lost_writes = Some((LostWrites::BeforeLastStart, error));
+        }
+
+        // Opening fails on a damaged log. So the damage has gone without a start: forget it.
+        if !has_started_since && node.database.is_open() {
+            let no_damage = None::<DatabaseVersion>;
+            return self.dir.save(FILE, &node.key, &no_damage, out);
+        }
+        Ok(())
+    }
+
+    fn error_after_start(&self) -> CliError {
+        let message = "the node's database may have lost writes: an earlier run found a corrupt or \
+            missing log, and the node has started since";
+        let advice = format!(
+            "if you know that nothing was lost, for example because the log was put back before \
+             that start, delete {}, which the nodes of this host share; otherwise {}",
+            quoted_path(&self.dir.path.join(FILE)),
+            Procedure::for_lost_writes(LostWrites::BeforeLastStart)
+        );
+        CliError::new(FailureKind::Database, message).advise(advice)
+    }
 }

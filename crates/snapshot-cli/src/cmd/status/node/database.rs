@@ -63,11 +63,12 @@ impl LazyDatabase {
         Ok(self.opened.insert(database))
     }
 
-    /// Opens the database for its position. A failure is not recorded, because the caller does not
-    /// report it.
+    /// Opens the database for its position. The caller does not report a failure, so the later
+    /// check of the database must meet that failure again.
     pub(crate) fn position(&mut self, db: &Path, out: &mut Output) -> Result<Position> {
         let position = self.open(db, out).map(|database| database.position);
         self.has_failed = false;
+        self.needs_reading |= position.is_err();
         position
     }
 

@@ -24,6 +24,8 @@ use crate::error::{CliError, Result};
 use crate::output::{ForceArg, Output, OutputPath};
 
 pub(crate) const STATE_FILE: &str = "status.json";
+/// The state directory of `blob-snapshot-status.service`.
+const TIMER_DIRECTORY: &str = "/var/lib/blob-snapshot";
 /// The maximum size of the state file in bytes. One node needs less than 1 MiB.
 const MAX_FILE_SIZE: u64 = 64 << 20;
 
@@ -44,6 +46,16 @@ impl StateDir {
             path: dir.map_or_else(fallback_state_dir, Ok)?,
             unreadable: OnceLock::new(),
         })
+    }
+
+    /// Like [`Self::find`], but a run by hand uses the timer's directory if it may write there.
+    pub(crate) fn find_shared_with_timer(given: Option<PathBuf>) -> Result<Self> {
+        let of_timer = || {
+            let dir = PathBuf::from(TIMER_DIRECTORY);
+            require_writable_dir(&dir).is_ok().then_some(dir)
+        };
+        let of_service = || directory_in_variable("STATE_DIRECTORY");
+        Self::find(given.or_else(of_service).or_else(of_timer))
     }
 
     /// The path of a file in the state directory, which is created if necessary.
@@ -88,10 +100,7 @@ impl StateDir {
         out: &mut Output,
     ) -> Result<()> {
         let mut entries = self.entries(name);
-        if let Some((path, cause)) = self.unreadable.get() {
-            let error = CliError::scratch("read", path, io::Error::other(cause.clone()));
-            return Err(error.advise("check the disk, and delete the file if this happens again"));
-        }
+        self.require_readable()?;
 
         // Drop the entries of nodes whose snapshot directories no longer exist.
         let is_gone = |dir: &Path| dir.is_absolute() && matches!(dir.try_exists(), Ok(false));
@@ -101,6 +110,15 @@ impl StateDir {
         entries.insert(key.to_owned(), entry);
         let json = serde_json::to_string(&entries).map_err(io::Error::from)?;
         self.write(name, &json, out)
+    }
+
+    /// Fails if an I/O error has made a file look empty.
+    pub(crate) fn require_readable(&self) -> Result<()> {
+        let Some((path, cause)) = self.unreadable.get() else {
+            return Ok(());
+        };
+        let error = CliError::scratch("read", path, io::Error::other(cause.clone()));
+        Err(error.advise("check the disk, and delete the file if this happens again"))
     }
 
     /// The records of the node `key` that this release can read.
