@@ -226,7 +226,7 @@ pub fn real_directory(path: &Path) -> io::Result<PathBuf> {
 }
 
 /// The maximum number of symlinks that the kernel follows.
-pub(crate) const MAX_SYMLINKS: usize = 40;
+const MAX_SYMLINKS: usize = 40;
 
 /// Whether `path` names a file descriptor, as `/dev/fd/5` does, or a file below a directory's
 /// descriptor, as `/dev/fd/5/file` does. The descriptor need not be open.

@@ -130,8 +130,8 @@ impl Destination {
         run.preflight.require_clear()
     }
 
-    /// Whether a write-ahead log is corrupt or missing, and the options tolerate that. An incomplete
-    /// last record does not count.
+    /// Whether a write-ahead log is corrupt or missing, and the options tolerate that. An
+    /// incomplete last record does not count.
     #[doc(hidden)]
     #[must_use]
     pub fn has_damaged_log(&self) -> bool {

@@ -9,12 +9,13 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _};
 use std::iter;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2, readlinkat};
 
-use super::is_same_file;
-use crate::filesystem::{MAX_SYMLINKS, is_same, parent};
+/// The maximum number of symlinks that the kernel follows.
+const MAX_SYMLINKS: usize = 40;
 
 /// Whether the process has the database in `dir` open for writing.
 pub(super) fn writes_database(pid: u32, dir: &Path) -> bool {
@@ -66,11 +67,8 @@ fn was_moved_from(dir: &Path, manifest: &OpenFile, files: &[OpenFile], pid: u32)
 /// Whether `files` have `dir` as RocksDB does: open once for the database, and once more for its
 /// column families. A program that only lists or syncs the directory opens it once.
 fn holds_directory(dir: &Path, files: &[OpenFile]) -> bool {
-    let Ok(dir) = fs::metadata(dir) else {
-        return false;
-    };
-    let opened = files.iter().flat_map(|file| fs::metadata(&file.descriptor));
-    opened.filter(|file| is_same_file(file, &dir)).count() >= 2
+    let is_dir = |file: &&OpenFile| has_inode(dir, fs::metadata(&file.descriptor));
+    files.iter().filter(is_dir).count() >= 2
 }
 
 /// Reads the path of the database from the header of RocksDB's `LOG`.
@@ -102,12 +100,13 @@ fn leads_to(dir: &Path, path: &Path, pid: u32) -> bool {
     let follow = |link: &PathBuf| {
         let opened = open_for_process(link, OFlags::NOFOLLOW, pid).ok()?;
         let target = readlinkat(opened, "", Vec::new()).ok()?;
-        Some(parent(link).join(OsStr::from_bytes(target.as_bytes())))
+        Some(link.with_file_name(OsStr::from_bytes(target.as_bytes())))
     };
+    let parent = |path: &Path| path.with_file_name(".");
     iter::successors(Some(path.to_path_buf()), follow)
         .take(MAX_SYMLINKS)
         .filter(|step| step.file_name() == dir.file_name())
-        .any(|step| has_inode(parent(dir), metadata(parent(&step))))
+        .any(|step| has_inode(&parent(dir), metadata(&parent(&step))))
 }
 
 /// Resolves `path` as the process would: with its working directory, its root and its mounts.
@@ -122,7 +121,10 @@ fn open_for_process(path: &Path, flags: OFlags, pid: u32) -> io::Result<File> {
 
 /// Whether `dir` is the file that `other` describes.
 fn has_inode(dir: &Path, other: io::Result<Metadata>) -> bool {
-    is_same(fs::metadata(dir), other)
+    let (Ok(dir), Ok(other)) = (fs::metadata(dir), other) else {
+        return false;
+    };
+    (dir.dev(), dir.ino()) == (other.dev(), other.ino())
 }
 
 /// A file that some process has open.

@@ -76,8 +76,8 @@ impl LazyDatabase {
         self.opened.is_some()
     }
 
-    /// Warns that `error` has the given `effect` on this run. If `error` is evidence of lost writes,
-    /// it is kept instead, so that it is printed with the verdict.
+    /// Warns that `error` has the given `effect` on this run. If `error` is evidence of lost
+    /// writes, it is kept instead, so that it is printed with the verdict.
     pub(crate) fn report(&mut self, effect: &str, error: CliError, out: &mut Output) {
         let Some(lost_writes) = error.lost_writes() else {
             return out.warn_with_hint(&format!("{effect}: {}", one_line(&error)), &error);
