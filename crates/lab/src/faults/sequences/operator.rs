@@ -134,8 +134,8 @@ impl<'a> Operator<'a> {
             if !message.text.contains("do not start the node") {
                 self.start_node()?;
             }
-            if message.text.contains("db.old already exists") {
-                crate::remove(&self.worker.case_dir().join("db.old"))?;
+            if let Some(backup) = message.backup_in_the_way() {
+                crate::remove(&self.worker.case_dir().join(backup))?;
                 message = self.run(message.arguments)?;
                 continue;
             }
@@ -197,6 +197,15 @@ impl<'a> Operator<'a> {
 }
 
 impl Message {
+    /// The path of an earlier backup that the message asks to move aside.
+    fn backup_in_the_way(&self) -> Option<&str> {
+        let (before, _) = self
+            .text
+            .split_once(" already exists, so the previous database cannot be kept")?;
+        let (_, path) = before.rsplit_once("  - ")?;
+        Some(path)
+    }
+
     /// The arguments of the command that the operator runs after this message, if there is any.
     fn next_command(&self) -> Result<Option<Vec<String>>> {
         if let Some(printed) = self.last_printed_command() {
