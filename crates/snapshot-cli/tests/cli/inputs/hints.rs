@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use node_tables::{COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY, GARBAGE_COLLECTOR_FAMILY};
+
 use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT};
 
 const STATUS: &str = "status --config node.yaml --peer peer --state state --n-shards 10";
@@ -82,6 +84,10 @@ fn corrupt_snapshot_of_the_node_is_not_blamed_on_a_download() {
 #[test]
 fn publish_recommends_only_mode_live_for_a_node_that_writes_only_checkpoints() {
     let host = host_with_snapshot();
+    // The database moves on too. Otherwise the checkpoint would be from before a rollback.
+    for key in [COLLECTION_STARTED_KEY, COLLECTION_COMPLETED_KEY] {
+        host.put("db", GARBAGE_COLLECTOR_FAMILY, key, &8_u32.to_le_bytes());
+    }
     let later_checkpoint = CHECKPOINT.replace("epoch_6", "epoch_8");
     fs::create_dir(host.path(&later_checkpoint)).expect("created");
     host.run(PUBLISH).refused(3, &["mode to live"]);

@@ -58,17 +58,24 @@ fn error_for_a_corrupt_wal_suggests_the_wal_recovery_option_only_if_it_can_help(
     bytes[1000] ^= 1;
     fs::write(&log, bytes).expect("written");
 
+    // The command of the repair has the same option, which helps in every case.
+    let suggests_option = |stderr: &str| {
+        let repair = "--replace-tables --keep-old --wal-recovery point-in-time --dry-run";
+        stderr.replace(repair, "").contains("--wal-recovery")
+    };
+
     let mut list = blob_snapshot();
     list.args(["invalid-blobs", "--all", "--epoch=11", "--output=-"])
         .arg(&db);
-    run(&mut list).refused(3, &["is corrupt", "--wal-recovery"]);
+    let stopped = run(&mut list).refused(3, &["is corrupt"]);
+    assert!(suggests_option(&stopped.stderr), "{stopped:?}");
     let check = run(blob_snapshot().args(["check", "--files"]).arg(&db));
-    assert!(!check.stderr.contains("--wal-recovery"), "{check:?}");
+    assert!(!suggests_option(&check.stderr), "{check:?}");
 
     let lock = File::create(db.join("LOCK")).expect("created");
     fcntl_lock(&lock, FlockOperation::LockExclusive).expect("locked");
     let running = run(&mut list).refused(3, &["is corrupt"]);
-    assert!(!running.stderr.contains("--wal-recovery"), "{running:?}");
+    assert!(!suggests_option(&running.stderr), "{running:?}");
 }
 
 /// A process that was killed has its locks until the kernel has torn it down, which takes as long
