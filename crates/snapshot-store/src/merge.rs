@@ -49,8 +49,8 @@ pub(crate) fn register_any(
     );
 }
 
-/// What [`register_for_keys`] puts in place of a row whose operands suggest lost writes. No row
-/// type can decode this value.
+/// The value that [`register_for_keys`] gives a row whose operands suggest lost writes. No row type
+/// can decode this value.
 pub(crate) const ROW_AFTER_LOST_WRITES: &[u8] = &[0xff];
 
 /// Like [`register`], but a row that cannot be merged does not fail the read. Its value is

@@ -174,7 +174,7 @@ impl Member {
         artifacts.ignore(|name| {
             name.kind == ArtifactKind::Snapshot && !name.unfinished && name.epoch > epoch
         });
-        // It also keeps a checkpoint from before a rollback.
+        // The hook also keeps a checkpoint from before a rollback.
         let last_checkpoint = self.last_checkpoint_reached(oracle)?;
         artifacts.ignore(|name| {
             name.kind == ArtifactKind::Checkpoint

@@ -35,7 +35,7 @@ const PARTIAL_FLUSHES: [&str; 5] = [
 
 #[derive(Debug)]
 pub(super) struct Incident {
-    /// What the node does before the damage, as arguments of `fault-injection node`.
+    /// The node's actions before the damage, as arguments of `fault-injection node`.
     actions: Vec<&'static str>,
     /// Selects one of the logs.
     log_choice: usize,

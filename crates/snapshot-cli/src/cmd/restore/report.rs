@@ -133,7 +133,7 @@ fn preflight_passed_with_caveat(warnings: usize, caveat: &str) -> String {
     format!("{BlankLine}{}", Emphasized(tone, line + caveat))
 }
 
-/// What follows a successful dry run of the repair after lost writes. `None` for other restores.
+/// The next step after a dry run of the repair for lost writes. `None` for other restores.
 ///
 /// An operator could take `preflight passed` for a sign that the node may start.
 pub(crate) fn step_after_dry_run(request: &Request<'_>, outcome: &Outcome) -> Option<String> {

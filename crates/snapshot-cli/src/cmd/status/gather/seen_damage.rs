@@ -24,7 +24,7 @@ use crate::output::Output;
 
 const FILE: &str = "damaged-wal.json";
 
-/// What earlier runs have seen of the node's WAL.
+/// The damage to the node's WAL that earlier runs of `status` have recorded.
 pub(super) struct SeenDamage {
     dir: StateDir,
     /// The database when its damaged log was seen. `None` if no run has seen any, or if the tables
