@@ -314,13 +314,16 @@ fn has_written(pid: u32, dir: &Path) -> bool {
 /// Sends each signal to a command that is blocked on the named pipe `pipe`, which delivers the
 /// start of a snapshot.
 fn assert_signals_end_blocked_command(wrapper: &[&str], lines: &[&str]) {
-    let dir = temp_dir();
-    let pipe = dir.path().join("pipe");
-    run(cleaned(Command::new("mkfifo")).arg(&pipe)).exits(0);
     for (line, (name, signal)) in lines
         .iter()
         .flat_map(|it| [(it, ("-INT", INT)), (it, ("-TERM", TERM))])
     {
+        // Each command gets a new pipe. A pipe keeps its unread bytes while any process has it
+        // open, and that includes a child of another test between `fork` and `exec`.
+        let dir = temp_dir();
+        let pipe = dir.path().join("pipe");
+        run(cleaned(Command::new("mkfifo")).arg(&pipe)).exits(0);
+
         let mut command = cleaned(Command::new("env"));
         command
             .arg("--default-signal")
