@@ -108,6 +108,28 @@ fn repair_truncates_a_log_that_it_shares_with_a_write_protected_backup() {
 }
 
 #[test]
+fn dry_run_fails_like_the_repair_if_the_corrupt_log_is_mounted_read_only() {
+    let probe = Command::new("unshare").args(["--mount", "true"]).output();
+    if !probe.is_ok_and(|probe| probe.status.success()) {
+        return test_support::skip("no permission to create a mount namespace");
+    }
+    let host = Host::new(2);
+    host.unpack("healthy", "db");
+    hand_over_and_run(&host, CORRUPT_LOG);
+    let log = format!("db/{}", host.newest_log());
+
+    let script = format!("mount --bind -o ro {log} {log} && exec \"$@\"");
+    for line in [&format!("{REPAIR_OF_WAL} --dry-run"), REPAIR_OF_WAL] {
+        run(cleaned(Command::new("unshare"))
+            .args(["--mount", "sh", "-c", &script, "sh"])
+            .arg(env!("CARGO_BIN_EXE_blob-snapshot"))
+            .args(line.split_whitespace())
+            .current_dir(host.path("")))
+        .refused(3, &[&log, "mounted read-only", "no table was changed"]);
+    }
+}
+
+#[test]
 fn repair_works_for_a_user_whose_access_comes_from_a_capability() {
     if !test_support::is_root_or_skip() {
         return;

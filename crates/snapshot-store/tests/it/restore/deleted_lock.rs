@@ -172,3 +172,26 @@ fn repair_aborts_if_a_node_writes_to_the_wal_without_holding_the_database_lock()
     assert!(error.contains("its file LOCK was deleted"), "{error}");
     assert_eq!(fs::read(db.join("CURRENT")).unwrap(), current);
 }
+
+#[cfg(all(target_os = "linux", not(portable_os)))]
+#[test]
+fn repair_aborts_if_a_node_opens_the_manifest_before_the_switch() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = dir.path().join("db");
+    node_database(&db);
+    let current = fs::read_to_string(db.join("CURRENT")).unwrap();
+    let source = Source::open(&[snapshot(dir.path())]).unwrap();
+    let plan = Plan::new(source, &db, &options(true)).unwrap();
+
+    let progress = Progress::new();
+    let tables = plan.allowing_other_blobs().build(&progress).unwrap();
+    let built = tables.build_aggregate(&progress).unwrap();
+
+    // An idle node changes no log, so only its open files show it.
+    let _directory = File::open(&db).unwrap();
+    let manifest = db.join(current.trim_end());
+    let _manifest = File::options().append(true).open(manifest).unwrap();
+    let error = built.install(&progress).unwrap_err().to_string();
+    assert!(error.contains("is in use by process"), "{error}");
+    assert_eq!(fs::read_to_string(db.join("CURRENT")).unwrap(), current);
+}
