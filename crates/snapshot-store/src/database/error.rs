@@ -18,7 +18,7 @@ pub enum OpenWarning {
     #[error("the database is in use{}: results may be inconsistent, so do not compare its \
         digest", by_process(*pid))]
     Live { pid: Option<u32> },
-    #[error("rows may be missing because the write-ahead log is corrupt: {cause}")]
+    #[error("rows may be missing because the write-ahead log is corrupt or incomplete: {cause}")]
     DamagedWal { cause: String },
     #[error(
         "the last record of {log} is incomplete and is ignored, which is normal after a node was \
