@@ -43,6 +43,19 @@ pub(crate) fn has_any(options: &[&str]) -> bool {
     shortened_line != full_line
 }
 
+/// Returns this process's command line as the start of another repair, which adds a list of invalid
+/// blobs. The `flags` and `options` are removed as in [`without`], and so are most
+/// [`DATABASE_FLAGS`].
+pub(crate) fn for_adding_list(flags: &[&str], options: &[&str]) -> String {
+    let mut removed_flags = [&DATABASE_FLAGS[..], flags].concat();
+    // A real run has made its backup, and a second one would fail. After a dry run, the suggested
+    // command is the first to change the database, so it must make that backup.
+    if has_any(&["--dry-run"]) {
+        removed_flags.retain(|flag| *flag != "--keep-old");
+    }
+    without(&removed_flags, &[&LIST_OPTIONS[..], options].concat())
+}
+
 /// Puts `command` in backticks, followed by an explanation of its placeholders, if it has any.
 pub(crate) fn quoted_command(command: &str) -> String {
     match explain_placeholders(command) {

@@ -30,7 +30,7 @@ use super::warning::Warning;
 use super::{
     Notice, Outcome, Reporter, Request, RestoreInput, Times, Wal, checks, target, wording,
 };
-use crate::advice::procedure::DO_NOT_START;
+use crate::advice::procedure::{DO_NOT_START, LostWrites};
 use crate::error::{CliError, Result};
 use crate::input::{Blob, InputPath, RequiredBlob, Summary};
 use crate::interrupt;
@@ -58,7 +58,8 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
     let destination = reporter
         .meter
         .stages(|progress| examine(request, progress))?;
-    recovery.outcome.has_damaged_wal = destination.has_damaged_log();
+    let lost_writes = lost_writes_of(&destination);
+    recovery.outcome.has_damaged_wal = lost_writes == Some(LostWrites::DamagedLog);
 
     let result = match &request.origin {
         RestoreInput::Files(files, requirement) => {
@@ -77,7 +78,24 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
              WAL\")"
         ));
     }
-    result.map(|()| recovery.outcome)
+
+    result.map_err(|error| error.after(lost_writes))?;
+    let mut outcome = recovery.outcome;
+    if let Some((findings, error)) = outcome.obstacles {
+        outcome.obstacles = Some((findings, error.after(lost_writes)));
+    }
+    Ok(outcome)
+}
+
+/// The evidence of lost writes that the checks have tolerated, and that therefore no error shows.
+fn lost_writes_of(destination: &Destination) -> Option<LostWrites> {
+    if destination.has_damaged_log() {
+        return Some(LostWrites::DamagedLog);
+    }
+    if destination.rows_show_lost_writes() {
+        return Some(LostWrites::BeforeLastStart);
+    }
+    None
 }
 
 /// Examines the database, under the lock that the caller has reserved, if there is one.

@@ -13,7 +13,7 @@ use snapshot_store::restore::{Action, KeptMarks, Plan};
 
 use super::peer_lists::CandidateList;
 use super::{ListRequest, Reporter, Request, RestoreInput};
-use crate::advice::command_line::{self, DATABASE_FLAGS, LIST_OPTIONS};
+use crate::advice::command_line;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::{list_mismatch, read_list};
 use crate::output::Escaped;
@@ -241,9 +241,7 @@ fn choose_for_download(
 
 /// The command that restores `epoch` again, and adds the marks of the list with `digest`.
 fn command_to_add_list(epoch: Epoch, digest: InvalidBlobsDigest) -> String {
-    let replaced_options = [&LIST_OPTIONS[..], &["--epoch", "--min-epoch"]].concat();
-    let removed_flags = [&DATABASE_FLAGS[..], &["--json"]].concat();
-    let command = command_line::without(&removed_flags, &replaced_options);
+    let command = command_line::for_adding_list(&["--json"], &["--epoch", "--min-epoch"]);
     format!("{command} --replace-tables --epoch {epoch} --expect-invalid-blobs {digest}")
 }
 

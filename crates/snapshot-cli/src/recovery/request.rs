@@ -31,8 +31,8 @@ pub(crate) struct Request<'a> {
     pub(crate) dry_run: bool,
     /// Whether the output ends with the operator's next steps. False in a dry run and with JSON.
     pub(crate) prints_next_steps: bool,
-    /// The start of a suggested command that runs the recovery again. It is this command line
-    /// without the options about the list of invalid blobs and about an existing database.
+    /// The start of a suggested command that runs the recovery again, to add a list of invalid
+    /// blobs.
     pub(crate) rerun_command: String,
 }
 

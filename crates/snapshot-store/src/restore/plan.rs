@@ -138,6 +138,14 @@ impl Destination {
         self.0.target.wal.has_damaged_log()
     }
 
+    /// Whether a row of the database cannot be merged because an earlier write is missing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rows_show_lost_writes(&self) -> bool {
+        let previous = self.0.target.previous.as_ref();
+        previous.is_some_and(|previous| previous.rows_show_lost_writes)
+    }
+
     /// Calls [`Self::require_clear`] and returns the target's lock, so that the caller can write
     /// its own files into the target.
     #[doc(hidden)]

@@ -7,7 +7,7 @@ use clap::{Args, ValueHint};
 use snapshot_format::InvalidBlobsDigest;
 use snapshot_store::restore::{RestoreOptions, ToldCursor};
 
-use crate::advice::command_line::{self, DATABASE_FLAGS, LIST_OPTIONS};
+use crate::advice::command_line;
 use crate::args::short_help::ShortHelp as _;
 use crate::args::{WalMode, threads};
 use crate::input::{CursorArgs, Signers};
@@ -150,7 +150,7 @@ impl RecoveryArgs {
             allow_other_blobs: self.allow_other_blobs,
             dry_run: self.dry_run,
             // Advice that suggests another run starts with this command, and adds its own options.
-            rerun_command: command_line::without(&DATABASE_FLAGS, &LIST_OPTIONS),
+            rerun_command: command_line::for_adding_list(&[], &[]),
         }
     }
 }

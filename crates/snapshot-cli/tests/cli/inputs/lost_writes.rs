@@ -384,6 +384,49 @@ fn commands_name_the_wal_repair_for_an_operand_without_a_row() {
 }
 
 #[test]
+fn restore_without_replace_tables_names_the_wal_repair_after_lost_writes() {
+    let assert_hints = |host: &Host, options: &str| {
+        for command in [
+            BOOTSTRAP,
+            "restore peer.bin --db db",
+            "restore peer.bin --db db --dry-run",
+        ] {
+            let line = format!("{command}{options}");
+            let stderr = host.run(&line).refused(3, &[PROCEDURE, DRY_RUN]).stderr;
+            assert!(!stderr.contains("Wrong tables"), "{line}: {stderr}");
+        }
+    };
+
+    let host = stopped_node();
+    host.run(BOOTSTRAP).refused(3, &["Wrong tables"]);
+    lose_registration(&host, OBJECTS);
+    assert_hints(&host, "");
+
+    let host = stopped_node();
+    corrupt_log(&host);
+    assert_hints(&host, " --wal-recovery point-in-time");
+}
+
+#[test]
+fn dry_run_suggests_no_repair_without_the_backup_that_was_requested() {
+    let host = stopped_node();
+    // The node loses its own marks with the unreadable row, so it needs a list.
+    lose_registration(&host, AGGREGATE);
+    let repair = "restore peer.bin --db db --replace-tables --keep-old";
+    let command_with_list = |line: &str| {
+        let text = printed(&host.run(line).exits(0));
+        let mut commands = text.split('`');
+        let command = commands.find(|command| command.contains("--invalid-blobs LIST"));
+        command.expect(&text).to_owned()
+    };
+
+    let after_dry_run = command_with_list(&format!("{repair} --dry-run"));
+    assert!(after_dry_run.contains("--keep-old"), "{after_dry_run}");
+    let after_repair = command_with_list(repair);
+    assert!(!after_repair.contains("--keep-old"), "{after_repair}");
+}
+
+#[test]
 fn check_names_the_wal_repair_if_only_one_table_has_kept_a_write() {
     let host = stopped_node();
     merge(&host, OBJECTS, &[operand(OBJECTS, ChangeType::Register)]);

@@ -71,7 +71,7 @@ pub(in crate::restore) struct Previous {
     is_aggregate_empty: bool,
     /// Whether a row cannot be merged because writes were lost. After a node has started on a
     /// damaged WAL, such rows are the only evidence of that loss.
-    rows_show_lost_writes: bool,
+    pub(in crate::restore) rows_show_lost_writes: bool,
     /// The size of the files of `metadata` in bytes.
     metadata_bytes: u64,
     /// Whether lost writes may have left flags `is_metadata_stored` that contradict `metadata`.
