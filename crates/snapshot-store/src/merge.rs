@@ -54,7 +54,8 @@ pub(crate) fn register_any(
 pub(crate) const ROW_AFTER_LOST_WRITES: &[u8] = &[0xff];
 
 /// Like [`register`], but a row that cannot be merged does not fail the read. Its value is
-/// [`ROW_AFTER_LOST_WRITES`], or else empty. This is for readers that need the keys of all rows.
+/// [`ROW_AFTER_LOST_WRITES`] if the failure suggests lost writes, and empty for any other failure.
+/// This is for readers that need the keys of all rows.
 pub(crate) fn register_for_keys(options: &mut Options, column_family: AnyFamily) {
     let merge = move |existing: Option<&[u8]>, operands: &MergeOperands| {
         Ok(match column_family.merge(existing, operands) {

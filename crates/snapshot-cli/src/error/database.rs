@@ -185,7 +185,7 @@ impl CliError {
 
     /// Adapts the advice of a restore that has refused to change an existing database, if that
     /// database has `lost_writes`.
-    pub(crate) fn after(self, lost_writes: Option<LostWrites>) -> Self {
+    pub(crate) fn with_advice_after(self, lost_writes: Option<LostWrites>) -> Self {
         let Some(refusal @ RestoreError::Refused { findings }) = self.cause() else {
             return self;
         };

@@ -79,10 +79,10 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
         ));
     }
 
-    result.map_err(|error| error.after(lost_writes))?;
+    result.map_err(|error| error.with_advice_after(lost_writes))?;
     let mut outcome = recovery.outcome;
     if let Some((findings, error)) = outcome.obstacles {
-        outcome.obstacles = Some((findings, error.after(lost_writes)));
+        outcome.obstacles = Some((findings, error.with_advice_after(lost_writes)));
     }
     Ok(outcome)
 }

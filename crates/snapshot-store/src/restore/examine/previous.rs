@@ -239,7 +239,7 @@ impl Previous {
             if let Some(warning) = self.reader().find_lost_writes(table.name(), progress)? {
                 warnings.push(warning);
                 self.rows_show_lost_writes = true;
-                // The lost writes may include marks, flags and whole rows of that table.
+                // The lost writes may include marks, flags and rows of `aggregate_blob_info`.
                 self.is_aggregate_incomplete = true;
             }
         }
