@@ -329,23 +329,57 @@ fn status_keeps_failing_if_the_node_starts_on_a_log_that_was_seen_damaged() {
 }
 
 #[test]
-fn status_reports_a_corrupt_log_that_it_meets_while_placing_a_later_checkpoint() {
+fn status_keeps_failing_if_a_log_that_was_seen_corrupt_is_truncated() {
+    let host = stopped_node();
+    let log = newest_log(&host);
+    let intact = fs::read(&log).expect("a log");
+    fs::write(&log, [&intact[..], &[7; 40_000]].concat()).expect("written");
+    host.run(STATUS).exits(3);
+
+    fs::write(&log, intact).expect("written");
+    host.run("check db --files").exits(0);
+    let status = host
+        .run(STATUS)
+        .refused(3, &["truncated or deleted since", DRY_RUN]);
+    follow(&host, &follow(&host, &status));
+    host.run(STATUS).exits(0);
+}
+
+#[test]
+fn status_passes_again_once_a_running_node_has_flushed_the_writes_of_a_corrupt_log() {
+    let host = stopped_node();
+    let node = host.open("db");
+    for key in ["a", "b", "c"] {
+        node.put(key, [7; 200]).expect("written");
+    }
+    corrupt_log(&host);
+    host.run(STATUS).exits(3);
+
+    node.flush().expect("flushed");
+    assert_quiet_success(&host, STATUS);
+}
+
+#[test]
+fn status_reads_the_wal_only_once_for_a_checkpoint_beside_an_earlier_snapshot() {
     let host = stopped_node();
     host.take_checkpoint(CHECKPOINT);
     host.write_boundary(CHECKPOINT, 1);
     let earlier = "db/blob_info_snapshots/snapshot_epoch_5.bin";
     fs::rename(host.path(SNAPSHOT), host.path(earlier)).expect("renamed");
+    fs::remove_file(host.path("blob-snapshot-peers")).expect("removed");
     let node = host.open("db");
     for key in ["a", "b", "c"] {
         node.put(key, [7; 200]).expect("written");
     }
 
-    // The first run saves that the running node has reached its checkpoint.
-    let status = "status --config node.yaml --reference reference --state state --n-shards 10";
-    fs::remove_file(host.path("blob-snapshot-peers")).expect("removed");
-    host.run(status).exits(0);
+    let status = "status --config node.yaml --reference reference --n-shards 10 --state";
+    host.run(&format!("{status} state")).exits(0);
+
+    // The damage shows which run reads the WAL: only the one without a saved result.
     corrupt_log(&host);
-    host.run(status).refused(3, &[DO_NOT_START]);
+    host.run(&format!("{status} state")).exits(0);
+    host.run(&format!("{status} new"))
+        .refused(3, &[DO_NOT_START]);
 }
 
 #[test]

@@ -50,16 +50,14 @@ pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
         return Ok(unreadable(&mut node.database, error, out));
     }
 
-    // A database only moves forward while its node keeps running. If it had reached the snapshot
-    // earlier in the same run of the node, do not open it again, which would read the whole WAL.
-    let path = node.db.canonicalize().ok();
+    // If the result is known, do not open the database again, which would read the whole WAL.
     let mut saved = None;
     if node.present.contains_key(&boundary.epoch) {
         saved = node.saved.get_mut(&boundary.epoch);
     }
     let is_known_to_have_reached = saved
         .as_ref()
-        .is_some_and(|saved| saved.reached_in.as_ref() == Some(&run_id) && saved.database == path);
+        .is_some_and(|saved| saved.is_reached_by(&node.database, &node.db));
     if is_known_to_have_reached && !node.database.needs_reading {
         return Ok(DatabaseState::NoKnownProblem);
     }
@@ -90,7 +88,7 @@ pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
     if !is_behind {
         if let Some(saved) = saved {
             saved.reached_in = Some(run_id);
-            saved.database = path;
+            saved.database = node.db.canonicalize().ok();
         }
         return Ok(DatabaseState::NoKnownProblem);
     }

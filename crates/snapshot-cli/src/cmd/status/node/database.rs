@@ -63,12 +63,12 @@ impl LazyDatabase {
         Ok(self.opened.insert(database))
     }
 
-    /// Opens the database for its position. The caller does not report a failure, so the later
-    /// check of the database must meet that failure again.
+    /// Opens the database for its position.
     pub(crate) fn position(&mut self, db: &Path, out: &mut Output) -> Result<Position> {
         let position = self.open(db, out).map(|database| database.position);
+        // The caller reports no error. Forget the failure, so that the later check of the database
+        // opens it again, and reports the error.
         self.has_failed = false;
-        self.needs_reading |= position.is_err();
         position
     }
 

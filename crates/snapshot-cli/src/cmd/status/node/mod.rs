@@ -97,6 +97,14 @@ pub(super) struct SavedEpoch {
 }
 
 impl SavedEpoch {
+    /// Whether `database`, whose path is `db`, is known to have reached this epoch's boundary. A
+    /// database only moves forward while its node keeps running, so a saved result lasts that long.
+    pub(super) fn is_reached_by(&self, database: &LazyDatabase, db: &Path) -> bool {
+        self.reached_in.is_some()
+            && self.reached_in == database.run_id
+            && self.database == db.canonicalize().ok()
+    }
+
     /// Takes the results that are still valid from the `old` entry of the same epoch.
     fn inherit_from(&mut self, old: Self) {
         // The sources' claims do not depend on the node's file.
@@ -190,11 +198,20 @@ impl Node {
         require_same_network(&present, facts)?;
         present.retain(|epoch, _| facts.is_possible(*epoch));
         select_artifacts_of_present_tables(&mut present, &dir, &db, restored)?;
-        ignore_checkpoints_ahead_of(|out| database.position(&db, out), &mut present, out)?;
 
         let canonical = dir.canonicalize().unwrap_or(dir);
         let key = canonical.display().to_string();
         let loaded = state_dir.load_records::<SavedEpoch>(&key);
+
+        // A healthy node's WAL is read once for its newest artifact, and not again in every run.
+        let saved_newest = present
+            .keys()
+            .next_back()
+            .and_then(|epoch| loaded.get(epoch));
+        if !saved_newest.is_some_and(|saved| saved.is_reached_by(&database, &db)) {
+            ignore_checkpoints_ahead_of(|out| database.position(&db, out), &mut present, out)?;
+        }
+
         let newest_written = present.keys().next_back().copied();
         let node_epoch = newest_written.or(restored.map(|restore| restore.epoch));
         let newest_saved = loaded.keys().next_back().copied();
