@@ -301,6 +301,25 @@ fn status_remembers_a_snapshot_mismatch_recorded_by_an_earlier_release() {
     assert_eq!(status("new").exits(0).json()["status"], "pending");
 }
 
+#[test]
+fn status_remembers_a_damaged_log_recorded_by_an_earlier_release() {
+    let dir = stored_by("ba76e8a7");
+    let path = &dir.path().canonicalize().expect("a directory");
+    let record = path.join("damaged-wal/state/damaged-wal.json");
+    let text = fs::read_to_string(&record).expect("recorded");
+    let moved = text.replace("/tmp/gold-0.14", &path.to_string_lossy());
+    fs::write(record, moved).expect("written");
+    let config = format!("storage_path: {}/restored/db\n", path.display());
+    fs::write(path.join("node.yaml"), config).expect("written");
+    fs::create_dir(path.join("peer")).expect("created");
+    command(path, "publish counted.bin --n-shards 10 --to peer").exits(0);
+
+    // The record is about this database with a corrupt log, which is now empty.
+    let status = "status --config node.yaml --peer peer --n-shards 10 --state";
+    command(path, &format!("{status} damaged-wal/state")).refused(3, &["may have lost writes"]);
+    command(path, &format!("{status} new")).exits(0);
+}
+
 /// What release 0.3.0 stored on one host. Its ID for a node hashes the machine ID, the host name
 /// and the path of the database, so these tests recreate all three in namespaces.
 mod release_0_3 {
@@ -432,9 +451,9 @@ mod since_release_0_4 {
 
     use super::*;
 
-    const RELEASES: [&str; 10] = [
+    const RELEASES: [&str; 11] = [
         "2cb26754", "e64c3d70", "2d86f818", "2a4ffb36", "db716ad4", "0b182cc1", "4860f2d5",
-        "6e3fddda", "691d4dbf", "73c5fe45",
+        "6e3fddda", "691d4dbf", "73c5fe45", "ba76e8a7",
     ];
 
     fn read_json(path: &Path) -> Value {
