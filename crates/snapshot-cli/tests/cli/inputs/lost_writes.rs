@@ -346,6 +346,27 @@ fn status_keeps_failing_if_a_log_that_was_seen_corrupt_is_truncated() {
 }
 
 #[test]
+fn status_names_no_other_repair_if_a_truncated_log_leaves_the_database_behind() {
+    let host = stopped_node();
+    fs::remove_dir_all(host.path("db")).expect("removed");
+    host.unpack("behind", "db");
+    host.copy_snapshot_to(SNAPSHOT);
+    let log = newest_log(&host);
+    let intact = fs::read(&log).expect("a log");
+    fs::write(&log, [&intact[..], &[7; 40_000]].concat()).expect("written");
+    host.run(STATUS).exits(3);
+
+    fs::write(&log, intact).expect("written");
+    let text = printed(&host.run(STATUS).refused(3, &[DRY_RUN]));
+    assert!(!text.contains("Wrong tables"), "{text}");
+
+    // Without the record, the database is only behind.
+    let without_record = STATUS.replace("state state", "state new");
+    let text = printed(&host.run(&without_record).exits(1));
+    assert!(text.contains("Wrong tables"), "{text}");
+}
+
+#[test]
 fn status_passes_again_once_a_running_node_has_flushed_the_writes_of_a_corrupt_log() {
     let host = stopped_node();
     let node = host.open("db");

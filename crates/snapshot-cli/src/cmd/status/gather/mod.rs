@@ -68,6 +68,7 @@ const MAX_ATTEMPTS: usize = 3;
 pub(super) struct Check<'a> {
     pub(super) args: &'a StatusArgs,
     pub(super) node: Node,
+    seen_damage: SeenDamage,
     pub(super) sources: Sources,
     pub(super) facts: Facts,
     pub(super) failed_downloads: Vec<FailedDownload>,
@@ -100,6 +101,8 @@ impl<'a> Check<'a> {
         // The directory is listed last: a boundary during the run must not make the node appear to
         // be behind.
         let mut node = Node::open(args, &mut facts, out)?;
+        let seen_damage = SeenDamage::load(args.state.clone(), &node)?;
+        seen_damage.apply(&mut node);
 
         // `--as-watch` imitates the script `blob-snapshot-watch`, which caches no answers.
         let cached_votes = if args.as_watch {
@@ -124,6 +127,7 @@ impl<'a> Check<'a> {
             probes: RefCell::default(),
             args,
             node,
+            seen_damage,
             sources,
             facts,
         })
@@ -227,10 +231,8 @@ impl<'a> Check<'a> {
     /// Checks that the node's database has reached its newest snapshot and has lost no writes, then
     /// closes the database.
     pub(super) fn check_database(&mut self, out: &mut Output) -> Result<()> {
-        let seen_damage = SeenDamage::load(self.args.state.clone(), &self.node)?;
-        self.node.database.needs_reading |= seen_damage.exists();
         let state = position::check(self.args, &mut self.node, out);
-        let remembered = seen_damage.update(&mut self.node, out);
+        let remembered = self.seen_damage.update(&self.node, out);
         self.node.database.close();
         self.facts.database = state?;
 

@@ -25,6 +25,9 @@ use crate::output::Output;
 /// Warns if the database is behind the node's newest snapshot, or is unreadable. Returns
 /// `NoKnownProblem` if no problem is found, or if only the snapshots can be judged.
 pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Result<DatabaseState> {
+    if node.database.lost_writes.is_some() {
+        return after_lost_writes(node, out);
+    }
     let Some(boundary) = node.newest_boundary() else {
         return without_snapshot(args, node, out);
     };
@@ -100,6 +103,19 @@ pub(crate) fn check(args: &StatusArgs, node: &mut Node, out: &mut Output) -> Res
     Ok(DatabaseState::Behind(format!(
         "its database is {position}, but its snapshot is from {boundary}"
     )))
+}
+
+/// Checks only whether the database opens, because a log that is damaged now forbids a start. Lost
+/// writes explain a database that is behind, and the usual advice for that would be the wrong one.
+fn after_lost_writes(node: &mut Node, out: &mut Output) -> Result<DatabaseState> {
+    if node.database.has_failed {
+        return Ok(DatabaseState::Unreadable);
+    }
+    match node.database.open(&node.db, out) {
+        Ok(_) => Ok(DatabaseState::Unreadable),
+        Err(error) if causing_signal(&error).is_some() => Err(error),
+        Err(error) => Ok(unreadable(&mut node.database, error, out)),
+    }
 }
 
 fn unreadable(database: &mut LazyDatabase, error: CliError, out: &mut Output) -> DatabaseState {

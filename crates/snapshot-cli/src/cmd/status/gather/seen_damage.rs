@@ -94,41 +94,41 @@ impl SeenDamage {
         Ok(Self { dir, damaged })
     }
 
-    pub(super) const fn exists(&self) -> bool {
-        self.damaged.is_some()
-    }
-
-    /// Saves the damage that this run has found, or applies the damage that an earlier run has
-    /// seen. Call this after the database has been read, and before it is closed.
-    pub(super) fn update(&self, node: &mut Node, out: &mut Output) -> Result<()> {
-        self.dir.require_readable()?;
-        let is_damaged = matches!(node.database.lost_writes, Some((LostWrites::DamagedLog, _)));
-        if !is_damaged && !self.exists() {
-            return Ok(());
-        }
-        let Some(now) = DatabaseVersion::of(node) else {
-            return Ok(());
+    /// Makes this run read the database if damage is recorded, and reports that damage if the logs
+    /// can no longer show it. Call this before the database is judged.
+    pub(super) fn apply(&self, node: &mut Node) {
+        let (Some(damaged), Some(now)) = (&self.damaged, DatabaseVersion::of(node)) else {
+            return;
         };
-        let Some(damaged) = &self.damaged else {
-            return self.dir.save(FILE, &node.key, &now, out);
-        };
-
-        if node.database.lost_writes.is_some() {
-            return Ok(());
-        }
+        node.database.needs_reading = true;
         if damaged.current != now.current {
             self.report(LostWrites::BeforeLastStart, node);
         } else if damaged.has_more_log_bytes_than(&now) {
             self.report(LostWrites::DamagedLog, node);
-        } else if node.database.is_open() {
-            // Opening fails on a damaged log, so the logs are intact again, and nothing was lost.
+        }
+    }
+
+    /// Saves the damage that this run has found, or forgets damage that has gone. Call this after
+    /// the database has been read, and before it is closed.
+    pub(super) fn update(&self, node: &Node, out: &mut Output) -> Result<()> {
+        self.dir.require_readable()?;
+        let database = &node.database;
+        let is_damaged = matches!(database.lost_writes, Some((LostWrites::DamagedLog, _)));
+        if is_damaged
+            && self.damaged.is_none()
+            && let Some(now) = DatabaseVersion::of(node)
+        {
+            return self.dir.save(FILE, &node.key, &now, out);
+        }
+
+        // Opening fails on a damaged log, so the logs are intact again, and nothing was lost.
+        if self.damaged.is_some() && database.is_open() && database.lost_writes.is_none() {
             let no_damage = None::<DatabaseVersion>;
-            self.dir.save(FILE, &node.key, &no_damage, out)?;
+            return self.dir.save(FILE, &node.key, &no_damage, out);
         }
         Ok(())
     }
 
-    /// Reports the recorded damage, which the logs no longer show.
     fn report(&self, lost_writes: LostWrites, node: &mut Node) {
         let change = match lost_writes {
             LostWrites::BeforeLastStart => "the node has started",

@@ -80,7 +80,12 @@ impl LazyDatabase {
     /// writes, it is kept instead, so that it is printed with the verdict.
     pub(crate) fn report(&mut self, effect: &str, error: CliError, out: &mut Output) {
         let Some(lost_writes) = error.lost_writes() else {
-            return out.warn_with_hint(&format!("{effect}: {}", one_line(&error)), &error);
+            let problem = format!("{effect}: {}", one_line(&error));
+            // A hint could name another repair than the one that the known loss needs.
+            if self.lost_writes.is_some() {
+                return out.warn(problem);
+            }
+            return out.warn_with_hint(&problem, &error);
         };
         self.has_failed = true;
         let error = error.context("the node's database may have lost writes");
