@@ -170,7 +170,7 @@ class Routine:
     # Advice
 
     def follow_advice_of_publish(self, who: Operator, run: Run, reaction: Reaction) -> None:
-        if "Wrong tables" in run.err:
+        if "Repair a database" in run.err:
             self.repair_by_manual(who, reaction)
         elif "--force" in run.err:
             forced = self.publish(who, "--force")
@@ -207,7 +207,7 @@ class Routine:
                 return
 
     def repair_by_manual(self, who: Operator, reaction: Reaction, *options: str) -> None:
-        """Follows "Wrong tables" in docs/recovery.md."""
+        """Follows "Repair a database" in docs/recovery.md."""
         who.delete_old_db()
         command = [*self.recovery_command(who), "--replace-tables", "--keep-old", *options]
         self.react(who, Advice([command], is_from_manual=True), reaction)

@@ -32,13 +32,13 @@ pub(crate) const CORRUPT_NODE_SNAPSHOT: &str = "a crash or a faulty disk can cor
 
 /// The steps that the operator can take, in order. A string converts to one step that applies to
 /// every command.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Advice {
     steps: Vec<AdviceStep>,
     pub(crate) on_terminal: Option<Box<TerminalText>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct AdviceStep {
     text: String,
     /// The long option that the running command must have, without its hyphens.
@@ -78,14 +78,14 @@ impl<T: Into<String>> From<T> for Advice {
 }
 
 /// What a terminal shows in place of an error's message and hint, if those are hard to read there.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct TerminalText {
     pub(crate) message: String,
     pub(crate) steps: RankedSteps,
 }
 
 /// Alternative solutions, best first. The operator should take the first one that works.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct RankedSteps {
     pub(crate) safe: Vec<String>,
     pub(crate) last_resort: Option<RiskyStep>,
@@ -93,7 +93,7 @@ pub(crate) struct RankedSteps {
 
 /// A step that can leave the node with wrong tables. The operator should take the `action` only if
 /// the `condition` holds.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct RiskyStep {
     pub(crate) condition: String,
     pub(crate) action: String,

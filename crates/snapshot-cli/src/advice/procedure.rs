@@ -4,8 +4,8 @@
 //! discard a database is given only if the checks that precede a repair have failed. A command that
 //! has not run those checks suggests a dry run of the repair, which runs them.
 //!
-//! Lost writes change the procedure, in [`Procedure::after`]. They can include the metadata of
-//! blobs, which a node does not fetch again, and which only "A damaged WAL" brings back.
+//! There is one repair, whatever the cause. A damaged log adds a step to it, in
+//! [`Procedure::with_damaged_log`].
 //!
 //! This module looks only at the names of files, never at their contents.
 
@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use snapshot_file::filesystem::is_same_file;
+use snapshot_file::lock::{self, LockState};
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 
 use crate::advice::command_line::{as_node_user, as_this_user, quoted_command};
@@ -21,9 +22,18 @@ use crate::advice::hint::quoted_path;
 use crate::advice::storage_dir::{Contents, may_have_manifest};
 use crate::advice::verbatim::suggested;
 
+/// The repair's procedure in the manual.
+pub(crate) const SEE_REPAIR: &str = "(docs/recovery.md, \"Repair a database\")";
+
 /// The first step for a database with a corrupt or missing log.
 pub(crate) const DO_NOT_START: &str =
     "do not start the node before the repair, because a start hides that writes were lost";
+
+/// The first step for such a database if its node is still running. RocksDB does not flush at a
+/// stop, so stopping the node would turn the damage into a loss.
+const SAVE_WRITES: &str = "keep the node running, because it still has those writes in memory: \
+    save them with a flush, or copy a deleted log from /proc/PID/fd (docs/recovery.md, \"Save the \
+    writes of a running node\")";
 
 /// The node that the running command works on. This is a global because most advice is chosen in
 /// conversions of errors, which cannot see the command's options.
@@ -58,8 +68,6 @@ pub(crate) enum Evidence {
     Inconclusive,
     /// The checks of a repair pass.
     Repairable,
-    /// The checks pass if the damaged part of the WAL is given up.
-    RepairableWithWalCut,
     /// RocksDB's file `CURRENT` is missing, or does not name an existing manifest.
     NoManifestNamed,
     /// These column families are damaged, and a repair does not replace them. The list is empty if
@@ -69,28 +77,16 @@ pub(crate) enum Evidence {
     BeyondRepair,
 }
 
-/// Evidence that a database may have lost writes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LostWrites {
-    /// A file of the WAL is corrupt or missing. An incomplete last record does not count, because
-    /// it is normal after a crash.
-    DamagedLog,
-    /// The node has started since the loss, so its WAL looks intact. For example, a row has a
-    /// change without the write that created it.
-    BeforeLastStart,
-}
-
 /// What the operator should do to recover the database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Procedure<'a> {
     /// Find out whether a repair would work.
     DryRun,
-    /// The same for the repair that also corrects the effects of lost writes.
-    DryRunAfterLostWrites,
-    /// Keep the node stopped, and follow this procedure.
-    WithoutStart(Box<Self>),
     Repair,
-    CutWalAndRepair,
+    /// Keep the node stopped, and follow this procedure. Its repair gives up the damaged writes.
+    WithDamagedLog(Box<Self>),
+    /// Save the writes that the running node has in memory, or else follow this procedure.
+    AfterSavingWrites(Box<Self>),
     /// Write the manifest's name to the file `CURRENT` in this directory.
     RewriteCurrent(&'a Path),
     FinishRestore,
@@ -106,7 +102,6 @@ impl<'a> Procedure<'a> {
     pub(crate) fn choose(db: &'a Path, evidence: Evidence) -> Self {
         match evidence {
             Evidence::Repairable => Self::Repair,
-            Evidence::RepairableWithWalCut => Self::CutWalAndRepair,
             Evidence::OutsideTables(families) => Self::KeepOtherFiles(families),
             Evidence::NoManifestNamed if may_have_manifest(db) => Self::RewriteCurrent(db),
             Evidence::NoManifestNamed | Evidence::BeyondRepair => Self::Discard,
@@ -124,25 +119,22 @@ impl<'a> Procedure<'a> {
         Self::choose(db, Evidence::Inconclusive)
     }
 
-    /// Adapts the procedure to any evidence of `lost_writes`.
-    pub(crate) fn after(self, lost_writes: Option<LostWrites>) -> Self {
-        let Some(lost_writes) = lost_writes else {
+    /// Adds the steps for a corrupt or missing log, if the database in `db` has one now.
+    pub(crate) fn with_damaged_log(self, db: &Path, has_damaged_log: bool) -> Self {
+        if !has_damaged_log {
             return self;
-        };
-        let procedure = match self {
-            Self::DryRun | Self::Repair | Self::CutWalAndRepair => Self::DryRunAfterLostWrites,
-            // The database has worse damage, which comes first.
-            procedure => procedure,
-        };
-        match lost_writes {
-            LostWrites::DamagedLog => Self::WithoutStart(Box::new(procedure)),
-            LostWrites::BeforeLastStart => procedure,
         }
+        let procedure = Self::WithDamagedLog(Box::new(self));
+        if let Ok(LockState::Held { .. }) = lock::holder(db) {
+            return Self::AfterSavingWrites(Box::new(procedure));
+        }
+        procedure
     }
 
-    /// Chooses the procedure for a database whose only known damage is `lost_writes`.
-    pub(crate) fn for_lost_writes(lost_writes: LostWrites) -> Self {
-        Self::DryRun.after(Some(lost_writes))
+    /// The procedure for a database whose only known damage is a corrupt or missing log.
+    pub(crate) fn for_damaged_log(db: &Path) -> Self {
+        let has_damaged_log = true;
+        Self::DryRun.with_damaged_log(db, has_damaged_log)
     }
 
     /// The advice for a damaged database that may be only a copy, which the operator can simply
@@ -150,9 +142,11 @@ impl<'a> Procedure<'a> {
     pub(crate) fn unless_copy(&self, db: Option<&Path>) -> String {
         match (NODE.get(), db) {
             (Some(node), Some(db)) if is_same_file(&node.db, db) => self.to_string(),
+            // No node runs on a copy.
+            _ if matches!(self, Self::AfterSavingWrites(_)) => self.to_string(),
             (Some(_), None) => format!("if this is the node's own database, {self}"),
             // No node starts on a checkpoint, and its damaged log says nothing about the node's.
-            (_, Some(db)) if matches!(self, Self::WithoutStart(_)) && is_named_checkpoint(db) => {
+            (_, Some(db)) if matches!(self, Self::WithDamagedLog(_)) && is_named_checkpoint(db) => {
                 "take a new checkpoint, or copy this one again with all its .log files".to_owned()
             }
             _ => format!(
@@ -165,30 +159,30 @@ impl<'a> Procedure<'a> {
     /// Describes the procedure. `command_with` turns the options that a recovery needs into the
     /// text to suggest, such as a complete command.
     pub(crate) fn advice(&self, command_with: impl Fn(&str) -> String) -> String {
+        self.describe("--replace-tables --keep-old", &command_with)
+    }
+
+    /// Like [`Self::advice`], for a repair that needs these `options`.
+    fn describe(&self, options: &str, command_with: &dyn Fn(&str) -> String) -> String {
         const SEE_LOST_DATABASE: &str = "(docs/recovery.md, \"A lost database\")";
         match self {
             Self::DryRun => format!(
-                "stop the node, and try the repair that keeps its slivers (docs/recovery.md, \
-                 \"Wrong tables\") with {}",
-                command_with("--replace-tables --dry-run")
+                "stop the node, and try the repair that keeps its slivers {SEE_REPAIR} with {}",
+                command_with(&format!("{options} --dry-run"))
             ),
-            Self::DryRunAfterLostWrites => format!(
-                "stop the node, and try the repair that keeps its slivers (docs/recovery.md, \
-                 \"A damaged WAL\") with {}",
-                command_with("--replace-tables --keep-old --wal-recovery point-in-time --dry-run")
-            ),
-            Self::WithoutStart(procedure) => {
-                format!("{DO_NOT_START}; {}", procedure.advice(command_with))
-            }
             Self::Repair => format!(
-                "replace its tables with {}",
-                command_with("--replace-tables")
+                "replace its tables {SEE_REPAIR} with {}",
+                command_with(options)
             ),
-            Self::CutWalAndRepair => format!(
-                "give up the damaged part of its WAL, which can lose the metadata of blobs \
-                 (docs/recovery.md, \"A damaged WAL\"), and replace its tables, with {}",
-                command_with("--replace-tables --wal-recovery point-in-time --keep-old")
-            ),
+            Self::WithDamagedLog(procedure) => {
+                let options = format!("{options} --wal-recovery point-in-time");
+                let steps = procedure.describe(&options, command_with);
+                format!("{DO_NOT_START}; {steps}")
+            }
+            Self::AfterSavingWrites(procedure) => {
+                let steps = procedure.describe(options, command_with);
+                format!("{SAVE_WRITES}; if you cannot save them, {steps}")
+            }
             Self::RewriteCurrent(db) => format!(
                 "if the directory has one MANIFEST-* file, write its name and a newline to \
                  CURRENT, or else take CURRENT from a backup, or ask the Walrus team; before you \
@@ -217,6 +211,14 @@ impl<'a> Procedure<'a> {
             ),
         }
     }
+}
+
+/// The advice if the database in `db` is at an earlier event than a snapshot that its node wrote.
+pub(crate) fn advice_if_behind(db: &Path) -> String {
+    format!(
+        "if the database is from a backup, let the node catch up; otherwise {}",
+        Procedure::of(db)
+    )
 }
 
 fn is_named_checkpoint(db: &Path) -> bool {

@@ -16,18 +16,17 @@ use snapshot_store::restore::{Diagnosis, Finding, Obstacle, Opens, Remedy, Resto
 use snapshot_store::wal::{Fault, WalError};
 use snapshot_store::{InvalidBlobsScanError, OpenError, ScanError};
 
-use super::lost_writes::lost_writes_in;
+use super::lost_writes::{has_damaged_log, lacks_earlier_write};
 use crate::advice::command_line::{self, DATABASE_FLAGS, quoted_command};
 use crate::advice::hint::Advice;
-use crate::advice::procedure::{DO_NOT_START, Evidence, LostWrites, Procedure};
+use crate::advice::procedure::{DO_NOT_START, Evidence, Procedure, SEE_REPAIR};
 use crate::advice::storage_dir::may_have_manifest;
 
 /// Follows the suggestion of `--wal-recovery tolerate-torn-tail`.
-const LOSS_OF_LAST_WRITE: &str = "a repair with that option keeps all other writes \
-    (docs/recovery.md, \"Wrong tables\")";
+const LOSS_OF_LAST_WRITE: &str = "a repair with that option keeps all other writes";
 /// Explains the cost of any larger cut of the WAL.
 const LOSS_OF_WRITES: &str = "the node fetches lost slivers again, but the metadata of blobs can \
-    be lost too, and you must then copy it from a peer (docs/recovery.md, \"A damaged WAL\")";
+    be lost too, and you must then copy it from a peer";
 
 /// The advice of a command that only reads the database.
 pub(super) fn advice_for_reader(error: &OpenError) -> Advice {
@@ -35,7 +34,7 @@ pub(super) fn advice_for_reader(error: &OpenError) -> Advice {
         // No file is known to be damaged, but a row of the node's state may be corrupt.
         return error.source().map(advice_on_rows).unwrap_or_default();
     };
-    let procedure = procedure_for_reader(&diagnosis, lost_writes_in(error));
+    let procedure = procedure_for_reader(&diagnosis, has_damaged_log(error));
     advice_on_wal(error, &diagnosis).and(procedure)
 }
 
@@ -46,15 +45,12 @@ pub(crate) fn advice_for_node(error: &OpenError) -> Option<String> {
     let diagnosis = Diagnosis::of(error)?;
     let opens = diagnosis.opens();
     // Even an incomplete last record is no normal trace of a crash if RocksDB rejects it.
-    let lost_writes = if diagnosis.is_wal_damaged && opens == Opens::No {
-        Some(LostWrites::DamagedLog)
-    } else {
-        lost_writes_in(error)
-    };
+    let is_wal_rejected = diagnosis.is_wal_damaged && opens == Opens::No;
+    let is_log_damaged = is_wal_rejected || has_damaged_log(error);
 
-    let procedure = procedure_for_reader(&diagnosis, lost_writes);
+    let procedure = procedure_for_reader(&diagnosis, is_log_damaged);
     let steps = [
-        describe_node_startup(opens, lost_writes),
+        describe_node_startup(opens, is_log_damaged),
         advice_on_missing_log(error),
         Some(&procedure),
     ];
@@ -64,7 +60,7 @@ pub(crate) fn advice_for_node(error: &OpenError) -> Option<String> {
 
 /// Describes the recovery procedure that a reader suggests. Only the checks of a repair can justify
 /// discarding a database, so a reader suggests the dry run instead.
-fn procedure_for_reader(diagnosis: &Diagnosis, lost_writes: Option<LostWrites>) -> String {
+fn procedure_for_reader(diagnosis: &Diagnosis, is_log_damaged: bool) -> String {
     let db = &diagnosis.db;
     let evidence = match diagnosis.remedy {
         Remedy::KeepOtherFiles => evidence_outside_tables(diagnosis),
@@ -76,7 +72,7 @@ fn procedure_for_reader(diagnosis: &Diagnosis, lost_writes: Option<LostWrites>) 
             Evidence::Inconclusive
         }
     };
-    let procedure = Procedure::choose(db, evidence).after(lost_writes);
+    let procedure = Procedure::choose(db, evidence).with_damaged_log(db, is_log_damaged);
     procedure.unless_copy(Some(db))
 }
 
@@ -109,28 +105,29 @@ pub(super) fn advice_for_restore(error: &RestoreError) -> Option<Advice> {
         return Some(advice_before_cut(cause, &diagnosis));
     }
 
-    let lost_writes = lost_writes_in(cause);
-    let mut startup_note = describe_node_startup(diagnosis.opens(), lost_writes);
+    let is_log_damaged = has_damaged_log(cause);
+    let mut startup_note = describe_node_startup(diagnosis.opens(), is_log_damaged);
     if startup_note.is_none() && matches!(cause, OpenError::UnopenableTable { .. }) {
         startup_note = Some("after a repair, the node would open this file at startup, and fail");
     }
     let startup_note = Advice::from(startup_note.unwrap_or_default());
     let procedure = Procedure::choose(&diagnosis.db, evidence_after_checks(&diagnosis));
-    Some(startup_note.and(procedure.after(lost_writes).to_string()))
+    let procedure = procedure.with_damaged_log(&diagnosis.db, is_log_damaged);
+    Some(startup_note.and(procedure.to_string()))
 }
 
 /// The ways to repair a database with a damaged WAL, from the smallest loss to the largest.
 fn advice_before_cut(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
     let mut advice = Advice::from(advice_on_missing_log(error).unwrap_or_default());
-    let lost_writes = lost_writes_in(error);
-    if lost_writes.is_some() && !command_line::has_any(&["--replace-tables"]) {
+    let is_log_damaged = has_damaged_log(error);
+    if is_log_damaged && !command_line::has_any(&["--replace-tables"]) {
         // The running command is not a repair, so it needs all options of one.
         let command = command_line::without(&DATABASE_FLAGS, &["--wal-recovery"]);
         let with_options = |options: &str| quoted_command(&format!("{command} {options}"));
-        return advice.and(Procedure::DryRun.after(lost_writes).advice(with_options));
+        return advice.and(Procedure::for_damaged_log(&diagnosis.db).advice(with_options));
     }
 
-    if lost_writes.is_some() {
+    if is_log_damaged {
         advice = advice.and(DO_NOT_START);
     } else if starting_node_saves_writes(error, diagnosis) {
         advice = advice.and(
@@ -148,10 +145,11 @@ fn advice_before_cut(error: &OpenError, diagnosis: &Diagnosis) -> Advice {
         );
         advice = advice.and(Advice::with("wal-recovery", effect));
     }
-    advice = advice.and(match mode {
+    let loss = match mode {
         Some(RecoveryMode::TornTail) => LOSS_OF_LAST_WRITE,
         Some(RecoveryMode::PointInTime) | None => LOSS_OF_WRITES,
-    });
+    };
+    advice = advice.and(format!("{loss} {SEE_REPAIR}"));
 
     // If the running command is a repair, suggest it again with the options that it needs.
     if let Some(mode) = mode.map(RecoveryMode::value)
@@ -210,10 +208,10 @@ fn evidence_outside_tables(diagnosis: &Diagnosis) -> Evidence {
     Evidence::OutsideTables(families.map(str::to_owned).collect())
 }
 
-fn describe_node_startup(opens: Opens, lost_writes: Option<LostWrites>) -> Option<&'static str> {
+fn describe_node_startup(opens: Opens, is_log_damaged: bool) -> Option<&'static str> {
     match opens {
         // The operator could take this for an invitation.
-        Opens::Yes if lost_writes.is_some() => None,
+        Opens::Yes if is_log_damaged => None,
         Opens::Yes => Some("a node can still start on this database, but may lack data or crash"),
         Opens::No => Some("no node can open the database as it is"),
         Opens::Unknown => None,
@@ -288,8 +286,7 @@ const fn recovery_mode(error: &OpenError) -> Option<RecoveryMode> {
 /// Whether starting the node would save writes that a repair would cut off.
 ///
 /// That is so only for damage in the padding of a WAL block, which RocksDB does not read. After any
-/// other damage, the node loses writes too. It also erases the evidence of that loss, which a
-/// repair needs in order to correct each blob's flag `is_metadata_stored`.
+/// other damage, the node loses writes too. It also erases the evidence of that loss.
 fn starting_node_saves_writes(error: &OpenError, diagnosis: &Diagnosis) -> bool {
     let OpenError::Log(WalError::Damaged { fault, .. }) = error else {
         return false;
@@ -314,14 +311,12 @@ pub(super) fn advice_on_rows(error: &(dyn Error + 'static)) -> Advice {
     if let Some(open_error) = error.downcast_ref::<OpenError>() {
         return advice_for_reader(open_error);
     }
-    if let Some(lost_writes) = lost_writes_in(error) {
+    if lacks_earlier_write(error) {
         let db = match error.downcast_ref() {
             Some(InvalidBlobsScanError::Scan { path, .. }) => Some(path.as_path()),
             _ => None,
         };
-        return Procedure::for_lost_writes(lost_writes)
-            .unless_copy(db)
-            .into();
+        return Procedure::DryRun.unless_copy(db).into();
     }
     if let Some(ScanError::Merge { failure, .. }) = error.downcast_ref() {
         return advice_on_rows(&failure.cause);

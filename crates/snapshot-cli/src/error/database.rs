@@ -29,7 +29,7 @@ use crate::advice::hint::{
     advice_on_publishing, advice_on_verifying, nearest_existing, quoted_path,
 };
 use crate::advice::mount;
-use crate::advice::procedure::{LostWrites, Procedure};
+use crate::advice::procedure::Procedure;
 use crate::advice::storage_dir::has_database;
 use crate::advice::verbatim::suggested;
 
@@ -116,7 +116,8 @@ impl From<CreateError> for CliError {
 
 impl From<RestoreError> for CliError {
     fn from(error: RestoreError) -> Self {
-        let advice = advice_on_restoring(&error, None);
+        let is_log_damaged = false;
+        let advice = advice_on_restoring(&error, is_log_damaged);
         let is_snapshot_wrong = error.is_verdict();
         let kind = if is_snapshot_wrong {
             FailureKind::Snapshot
@@ -183,16 +184,17 @@ impl CliError {
             .advise("free enough disk space, and run the same command again")
     }
 
-    /// Adapts the advice of a restore that has refused to change an existing database, if that
-    /// database has `lost_writes`.
-    pub(crate) fn with_advice_after(self, lost_writes: Option<LostWrites>) -> Self {
+    /// Adapts the advice of a restore that has refused to change an existing database, after its
+    /// checks have tolerated a damaged log.
+    pub(crate) fn with_advice_on_damaged_log(self) -> Self {
         let Some(refusal @ RestoreError::Refused { findings }) = self.cause() else {
             return self;
         };
-        if lost_writes.is_none() || !findings.iter().any(is_existing_target) {
+        if !findings.iter().any(is_existing_target) {
             return self;
         }
-        let advice = advice_on_restoring(refusal, lost_writes);
+        let is_log_damaged = true;
+        let advice = advice_on_restoring(refusal, is_log_damaged);
         self.advise(advice)
     }
 }
@@ -234,8 +236,8 @@ fn errno(error: &(dyn Error + 'static)) -> Option<Errno> {
     None
 }
 
-/// `lost_writes` is evidence about the database that `error` itself does not show.
-fn advice_on_restoring(error: &RestoreError, lost_writes: Option<LostWrites>) -> Advice {
+/// `is_log_damaged` tells of damage that `error` itself does not show.
+fn advice_on_restoring(error: &RestoreError, is_log_damaged: bool) -> Advice {
     match error {
         RestoreError::Refused { findings } => {
             let damage_advice = advice_for_restore(error);
@@ -246,7 +248,7 @@ fn advice_on_restoring(error: &RestoreError, lost_writes: Option<LostWrites>) ->
                 if is_existing_target(finding) && damage_advice.is_some() {
                     continue;
                 }
-                advice = advice.and(advice_on_finding(finding, lost_writes));
+                advice = advice.and(advice_on_finding(finding, is_log_damaged));
             }
             advice.and(damage_advice.unwrap_or_default())
         }
@@ -257,7 +259,9 @@ fn advice_on_restoring(error: &RestoreError, lost_writes: Option<LostWrites>) ->
         RestoreError::Publish(error) => advice_on_publishing(error),
         RestoreError::NotDurable { source, .. }
         | RestoreError::WalTruncated { source, .. }
-        | RestoreError::WalNotTruncated { source, .. } => advice_on_restoring(source, lost_writes),
+        | RestoreError::WalNotTruncated { source, .. } => {
+            advice_on_restoring(source, is_log_damaged)
+        }
         RestoreError::Io { path, source, .. } => advice_on_errno(path, &**source).into(),
         _ => Advice::default(),
     }
@@ -334,7 +338,7 @@ fn advice_on_errno(path: &Path, error: &(dyn Error + 'static)) -> String {
     }
 }
 
-fn advice_on_finding(finding: &Finding, lost_writes: Option<LostWrites>) -> Advice {
+fn advice_on_finding(finding: &Finding, is_log_damaged: bool) -> Advice {
     // Only commands that accept an event cursor as options print this advice.
     let cursor_advice = |text| Advice::with("event-tx-digest", text);
     match finding {
@@ -342,7 +346,8 @@ fn advice_on_finding(finding: &Finding, lost_writes: Option<LostWrites>) -> Advi
             Obstacle::Exists => {
                 // Suggest only the options to add, not a complete command.
                 let options_only = str::to_owned;
-                let repair = Procedure::of(path).after(lost_writes).advice(options_only);
+                let procedure = Procedure::of(path).with_damaged_log(path, is_log_damaged);
+                let repair = procedure.advice(options_only);
                 format!("if you meant this database, {repair}").into()
             }
             Obstacle::NoPermission => advice_on_permission(path).into(),

@@ -8,24 +8,27 @@ use node_tables::merge::MergeError;
 use snapshot_store::wal::{DamagedPart, Fault, WalError};
 use snapshot_store::{OpenError, ScanError};
 
-use crate::advice::procedure::LostWrites;
+/// Whether `error` or one of its sources is about a corrupt or missing log.
+pub(crate) fn has_damaged_log(error: &(dyn Error + 'static)) -> bool {
+    causes_of(error).any(|cause| cause.downcast_ref().is_some_and(shows_damaged_log))
+}
 
-/// The evidence of lost writes in `error` or in one of its sources.
-pub(crate) fn lost_writes_in(error: &(dyn Error + 'static)) -> Option<LostWrites> {
-    for cause in iter::successors(Some(error), |&cause| cause.source()) {
-        if cause.downcast_ref().is_some_and(shows_damaged_log) {
-            return Some(LostWrites::DamagedLog);
-        }
-
+/// Whether `error` or one of its sources is about a row that has a change without the write that
+/// created the row. That remains after a node has started on a damaged WAL.
+pub(crate) fn lacks_earlier_write(error: &(dyn Error + 'static)) -> bool {
+    causes_of(error).any(|cause| {
         let merge_error = match cause.downcast_ref() {
             Some(ScanError::Merge { failure, .. }) => Some(&failure.cause),
             _ => cause.downcast_ref::<MergeError>(),
         };
-        if merge_error.is_some_and(MergeError::suggests_lost_writes) {
-            return Some(LostWrites::BeforeLastStart);
-        }
-    }
-    None
+        merge_error.is_some_and(MergeError::suggests_lost_writes)
+    })
+}
+
+fn causes_of<'a>(
+    error: &'a (dyn Error + 'static),
+) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    iter::successors(Some(error), |&cause| cause.source())
 }
 
 fn shows_damaged_log(error: &OpenError) -> bool {

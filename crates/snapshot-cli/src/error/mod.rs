@@ -28,11 +28,10 @@ use snapshot_format::{DecodeError, FormatVersion, InvalidBlobsDecodeError};
 #[cfg(feature = "database")]
 pub(crate) use self::damage::{advice_for_node, evidence_in};
 #[cfg(feature = "database")]
-pub(crate) use self::lost_writes::lost_writes_in;
+pub(crate) use self::lost_writes::{has_damaged_log, lacks_earlier_write};
 pub(crate) use self::transport::{VerifyOptions, is_newer_snapshot};
 use crate::advice::file_kind::{FileKind, WrongKind};
 use crate::advice::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};
-use crate::advice::procedure::LostWrites;
 use crate::advice::verbatim::suggested;
 
 /// The exit code of a command. Scripts rely on these numbers. If a command has several inputs, it
@@ -253,8 +252,23 @@ impl CliError {
         self
     }
 
-    pub(crate) fn lost_writes(&self) -> Option<LostWrites> {
-        lost_writes_in(&*self.cause)
+    /// An error with the same message, advice and exit code. Its cause is only text.
+    pub(crate) fn copy_for_printing(&self) -> Self {
+        Self {
+            exit: self.exit,
+            advice: self.advice.clone(),
+            ..Self::new(self.kind, snapshot_file::with_causes(self))
+        }
+    }
+
+    /// Whether this error is about a corrupt or missing log of the WAL.
+    pub(crate) fn has_damaged_log(&self) -> bool {
+        has_damaged_log(&*self.cause)
+    }
+
+    /// Whether this error is evidence that a database has lost writes, or will at its next start.
+    pub(crate) fn shows_lost_writes(&self) -> bool {
+        self.has_damaged_log() || lacks_earlier_write(&*self.cause)
     }
 
     pub(crate) fn cause<T: Error + 'static>(&self) -> Option<&T> {
@@ -264,8 +278,13 @@ impl CliError {
 
 /// A build that reads no database finds no evidence of lost writes.
 #[cfg(not(feature = "database"))]
-pub(crate) fn lost_writes_in(_: &(dyn Error + 'static)) -> Option<LostWrites> {
-    None
+fn has_damaged_log(_: &(dyn Error + 'static)) -> bool {
+    false
+}
+
+#[cfg(not(feature = "database"))]
+fn lacks_earlier_write(_: &(dyn Error + 'static)) -> bool {
+    false
 }
 
 /// The advice for a file with an unknown format version or enum variant. It is empty for other

@@ -30,7 +30,7 @@ use super::warning::Warning;
 use super::{
     Notice, Outcome, Reporter, Request, RestoreInput, Times, Wal, checks, target, wording,
 };
-use crate::advice::procedure::{DO_NOT_START, LostWrites};
+use crate::advice::procedure::{DO_NOT_START, SEE_REPAIR};
 use crate::error::{CliError, Result};
 use crate::input::{Blob, InputPath, RequiredBlob, Summary};
 use crate::interrupt;
@@ -58,8 +58,7 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
     let destination = reporter
         .meter
         .stages(|progress| examine(request, progress))?;
-    let lost_writes = lost_writes_of(&destination);
-    recovery.outcome.has_damaged_wal = lost_writes == Some(LostWrites::DamagedLog);
+    recovery.outcome.has_damaged_wal = destination.has_damaged_log();
 
     let result = match &request.origin {
         RestoreInput::Files(files, requirement) => {
@@ -72,30 +71,19 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
     // The error may be about something else, such as a peer, and so says nothing about the node.
     let has_failed =
         result.is_err() || recovery.outcome.obstacles.is_some() || recovery.has_violations();
-    if has_failed && recovery.outcome.has_damaged_wal {
-        reporter.warn(format_args!(
-            "the repair of the WAL is not complete: {DO_NOT_START} (docs/recovery.md, \"A damaged \
-             WAL\")"
-        ));
+    let mut outcome = recovery.outcome;
+    if !has_failed || !outcome.has_damaged_wal {
+        return result.map(|()| outcome);
     }
 
-    result.map_err(|error| error.with_advice_after(lost_writes))?;
-    let mut outcome = recovery.outcome;
+    reporter.warn(format_args!(
+        "the repair of the WAL is not complete: {DO_NOT_START} {SEE_REPAIR}"
+    ));
+    result.map_err(CliError::with_advice_on_damaged_log)?;
     if let Some((findings, error)) = outcome.obstacles {
-        outcome.obstacles = Some((findings, error.with_advice_after(lost_writes)));
+        outcome.obstacles = Some((findings, error.with_advice_on_damaged_log()));
     }
     Ok(outcome)
-}
-
-/// The evidence of lost writes that the checks have tolerated, and that therefore no error shows.
-fn lost_writes_of(destination: &Destination) -> Option<LostWrites> {
-    if destination.has_damaged_log() {
-        return Some(LostWrites::DamagedLog);
-    }
-    if destination.rows_show_lost_writes() {
-        return Some(LostWrites::BeforeLastStart);
-    }
-    None
 }
 
 /// Examines the database, under the lock that the caller has reserved, if there is one.

@@ -12,9 +12,9 @@ use snapshot_store::{OpenError, WalRecovery};
 use super::Reporter;
 use super::download::Download;
 use super::target::require_mounted;
-use crate::advice::procedure::{Evidence, LostWrites, Procedure, remember_node};
+use crate::advice::procedure::{Evidence, Procedure, remember_node};
 use crate::advice::storage_dir::has_database;
-use crate::error::{CliError, FailureKind, Result, evidence_in, lost_writes_in};
+use crate::error::{CliError, FailureKind, Result, evidence_in, has_damaged_log};
 use crate::input::history::{
     INCOMPLETE_HISTORY, RISK_IF_INCOMPLETE, advice_if_incomplete, describe_unknown_pool,
 };
@@ -38,14 +38,14 @@ enum DatabaseState {
 /// Why a node should not start on the database.
 struct Defect {
     cause: String,
-    lost_writes: Option<LostWrites>,
+    has_damaged_log: bool,
 }
 
 impl From<String> for Defect {
     fn from(cause: String) -> Self {
         Self {
             cause,
-            lost_writes: None,
+            has_damaged_log: false,
         }
     }
 }
@@ -54,7 +54,7 @@ impl DatabaseState {
     fn from_open_error(error: &OpenError) -> Self {
         let defect = Defect {
             cause: one_line(error),
-            lost_writes: lost_writes_in(error),
+            has_damaged_log: has_damaged_log(error),
         };
         if Diagnosis::of(error).is_some_and(|diagnosis| diagnosis.opens() == Opens::No) {
             return Self::Unusable(defect);
@@ -87,7 +87,8 @@ pub(crate) fn is_present(
     // The advice of `Procedure` below takes the command from this global record.
     remember_node(db, bootstrap_command);
     let refusal = |problem: &str, defect: Defect, evidence| {
-        let procedure = Procedure::choose(db, evidence).after(defect.lost_writes);
+        let procedure =
+            Procedure::choose(db, evidence).with_damaged_log(db, defect.has_damaged_log);
         CliError::new(FailureKind::Database, defect.cause)
             .context(format_args!(
                 "{} has a database, but {problem}",
@@ -108,12 +109,14 @@ pub(crate) fn is_present(
             // The node has opened this database, so any other failure is no evidence against it.
             Err(error) => {
                 let cause = one_line(&error);
-                match error.lost_writes().map(Procedure::for_lost_writes) {
+                if error.shows_lost_writes() {
                     // The damage takes effect only at the next start.
-                    Some(procedure) => reporter.warn(format_args!("{cause}; {procedure}")),
-                    None => reporter.note(format_args!(
+                    let procedure = Procedure::DryRun.with_damaged_log(db, error.has_damaged_log());
+                    reporter.warn(format_args!("{cause}; {procedure}"));
+                } else {
+                    reporter.note(format_args!(
                         "the running node's history is not checked: {cause}"
-                    )),
+                    ));
                 }
                 Ok(true)
             }
@@ -206,9 +209,7 @@ fn check_history(
         if is_incomplete {
             return Some(format!("the node {INCOMPLETE_HISTORY}, and {cause}").into());
         }
-        // The database records no other explanation for the missing row.
-        let lost_writes = Some(LostWrites::BeforeLastStart);
-        return Some(Defect { cause, lost_writes });
+        return Some(cause.into());
     }
 
     if is_incomplete {
@@ -220,7 +221,7 @@ fn check_history(
     None
 }
 
-/// Finds out which kind of repair would work, so that the error can suggest it. Changes nothing.
+/// Finds out whether a repair would work, so that the error can suggest it. Changes nothing.
 fn check_repair(db: &Path, reporter: Reporter<'_>) -> Evidence {
     let preflight = |wal_recovery| {
         let repair_options = RestoreOptions {
@@ -239,7 +240,8 @@ fn check_repair(db: &Path, reporter: Reporter<'_>) -> Evidence {
     // Try a repair that gives up the corrupt end of the WAL. That loses only the last writes,
     // whereas a new database would lose all slivers.
     match preflight(WalRecovery::PointInTime) {
-        Ok(_) => Evidence::RepairableWithWalCut,
+        // The dry run names the option that gives it up.
+        Ok(_) => Evidence::Inconclusive,
         Err(error) => evidence_in(&error),
     }
 }

@@ -220,6 +220,12 @@ const KINDS: &[Kind] = &[
         unaffected: &[STATUS],
     },
     Kind {
+        file: "state/database.json",
+        changes: &[Field("version"), Field("future")],
+        called_newer_by: &[],
+        unaffected: &[STATUS],
+    },
+    Kind {
         file: "state/peers.json",
         changes: &[Field("version"), Field("future")],
         called_newer_by: &[],

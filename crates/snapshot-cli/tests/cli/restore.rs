@@ -546,7 +546,7 @@ fn restore_repairs_a_database_that_has_a_corrupt_sst_file() {
         warned += usize::from(
             outcome
                 .stderr
-                .contains("listed from the metadata column family"),
+                .contains("marks of invalid blobs in the unread rows"),
         );
         check(&db).exits(0);
         damaged += 1;

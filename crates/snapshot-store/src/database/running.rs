@@ -93,8 +93,11 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
             // Each attempt lists the files anew, so it does not look for a file that the node moved
             // earlier. Messages name the file, so the same message twice in a row is not a race.
             let message = error.to_string();
+            // The exception is the error that reports a change itself.
+            let is_repeated =
+                message == last_message && !matches!(error, OpenError::Changed { .. });
             let is_cancelled = || self.progress.check().is_err();
-            if message == last_message || is_cancelled() {
+            if is_repeated || is_cancelled() {
                 return Err(error);
             }
             last_message = message;
@@ -114,6 +117,8 @@ impl<F: Copy + Into<AnyFamily>> Opener<'_, F> {
         };
         match self.open(&options, Replay::Extract, observe) {
             Ok(database) => Ok(database),
+            // A node may also have started, and stopped again.
+            Err(error @ OpenError::Changed { .. }) => Err(Failure::MayBeRace(error)),
             Err(error) if is_running(self.path) => Err(Failure::MayBeRace(error)),
             Err(error) => Err(Failure::Final(error)),
         }

@@ -359,7 +359,7 @@ fn status_reports_that_a_node_is_behind_after_it_restarts_with_an_empty_database
         nodes.handle_some_events("a");
         let (stdout, stderr) = nodes.run(STATUS, 1);
         assert_has(&stdout, "is behind: its database is at event 19");
-        assert_has(&stderr, "--replace-tables --dry-run");
+        assert_has(&stderr, "--replace-tables --keep-old --dry-run");
         let metrics = fs::read_to_string(nodes.path("a.prom")).unwrap();
         assert_has(&metrics, "{status=\"behind\"} 1");
 

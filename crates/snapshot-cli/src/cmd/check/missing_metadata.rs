@@ -4,12 +4,12 @@
 //! a peer (`docs/recovery.md`, "Lost metadata").
 //!
 //! This check reads each blob's flag `is_metadata_stored` in `aggregate_blob_info`, and not the
-//! column family `metadata`, which can be as large as 100 GB. A repair with `point-in-time`
-//! corrects these flags, and the node sets a flag whenever it stores metadata.
+//! column family `metadata`, which can be as large as 100 GB. Every repair corrects these flags,
+//! and the node sets a flag whenever it stores metadata.
 //!
 //! Garbage collection deletes metadata without clearing the flag. It normally deletes the whole row
 //! too, but keeps a row that still counts an expired object. If such a blob is certified again,
-//! this check misses it (`docs/troubleshooting.md`, "When a repair reads all metadata").
+//! this check misses it (`docs/troubleshooting.md`, "The flags of stored metadata").
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -20,6 +20,7 @@ use snapshot_file::{Progress, Unit};
 use snapshot_format::{BlobId, Epoch};
 use snapshot_store::{Database, InvalidBlobsScanError, TableView as _};
 
+use crate::advice::procedure::SEE_REPAIR;
 use crate::args::OpenArgs;
 use crate::error::Result;
 use crate::input::history::explain_missing_row;
@@ -165,10 +166,10 @@ fn explain(report: &MetadataReport, database: &Database, out: &mut Output) {
 
     // Point-in-time recovery drops all writes after the first damage in the WAL.
     if database.has_damaged_log() {
-        out.warn(
+        out.warn(format_args!(
             "the list may be too short, because the node can claim metadata that the damaged WAL \
-             has lost: repair the database first (docs/recovery.md, \"A damaged WAL\")",
-        );
+             has lost: repair the database first {SEE_REPAIR}"
+        ));
     } else if let Some(warning) = warning_about_status(database, report) {
         out.warn(warning);
     } else if report.ok {

@@ -7,14 +7,13 @@ use std::fmt::{self, Display, Formatter};
 
 use serde::Serialize;
 use snapshot_format::{EventId, Framing};
-use snapshot_store::WalRecovery;
 use snapshot_store::restore::{
     Action, AggregateSummary, BlobCounts, FamilySummary, RestoreWarning,
 };
 
 use crate::advice::command_line::{self, as_this_user, quoted_command};
 use crate::advice::hint::quoted;
-use crate::advice::procedure::DO_NOT_START;
+use crate::advice::procedure::{DO_NOT_START, SEE_REPAIR};
 use crate::advice::verbatim::suggested;
 use crate::input::Proof;
 use crate::output::{
@@ -66,9 +65,13 @@ pub(crate) struct RestoreResult {
     /// Whether the tables have an event cursor, without which a node cannot resume.
     #[serde(skip)]
     has_cursor: bool,
-    /// Whether the WAL may have lost writes, so that the operator must look for missing metadata.
+    /// Whether this is a repair in place. The operator must then look for missing metadata, because
+    /// the database may have lost writes without a trace.
     #[serde(skip)]
-    may_lack_metadata: bool,
+    is_repair: bool,
+    /// The size of the blob metadata that a repair reads, in bytes.
+    #[serde(skip)]
+    metadata_size: u64,
     /// The lines from [`describe_costs`].
     #[serde(skip)]
     costs: Vec<String>,
@@ -133,26 +136,22 @@ fn preflight_passed_with_caveat(warnings: usize, caveat: &str) -> String {
     format!("{BlankLine}{}", Emphasized(tone, line + caveat))
 }
 
-/// The next step after a dry run of the repair for lost writes. `None` for other restores.
+/// The next step after the dry run of a repair. `None` for other restores.
 ///
 /// An operator could take `preflight passed` for a sign that the node may start.
 pub(crate) fn step_after_dry_run(request: &Request<'_>, outcome: &Outcome) -> Option<String> {
-    if !accepts_lost_writes(request) {
+    if !request.options.replace_tables {
         return None;
     }
     let command = quoted_command(&command_line::without(&["--dry-run"], &[]));
     let step = format!(
-        "to repair the database (docs/recovery.md, \"A damaged WAL\"), run {}",
+        "to repair the database {SEE_REPAIR}, run {}",
         Escaped(command)
     );
     if outcome.has_damaged_wal {
         return Some(format!("{DO_NOT_START}; {step}"));
     }
     Some(step)
-}
-
-fn accepts_lost_writes(request: &Request<'_>) -> bool {
-    request.options.replace_tables && request.options.wal_recovery == WalRecovery::PointInTime
 }
 
 /// The lines of a dry run about the parts of the database that can make a repair slow. They follow
@@ -280,10 +279,6 @@ impl RestoreResult {
             }
         }
 
-        // A WAL looks intact again once a node has started on it, so the option alone counts too.
-        let may_lack_metadata = accepts_lost_writes(request)
-            || report.warnings.contains(&RestoreWarning::MetadataAtRisk);
-
         let other_path = request.other_storage_path.as_ref();
         Some(Self {
             snapshot: snapshot.into(),
@@ -315,7 +310,8 @@ impl RestoreResult {
             next_steps: outcome.actions.clone(),
             step_for_other_path: other_path.map(OtherStoragePath::next_step),
             has_cursor: report.next_event_index.is_some(),
-            may_lack_metadata,
+            is_repair: options.replace_tables,
+            metadata_size: outcome.metadata_size,
             costs: describe_costs(outcome, options.keep_old),
             step_after_dry_run: step_after_dry_run(request, outcome),
             warnings: out.warning_count(),
@@ -355,7 +351,10 @@ impl RestoreResult {
                 "it already has a database, and --replace-tables was not given",
                 f,
             )?,
-            Change::NotNeeded => self.write_no_change("it already has these tables", f)?,
+            Change::NotNeeded => {
+                self.write_no_change("it already has these tables", f)?;
+                self.write_planned_comparison(f)?;
+            }
         }
         self.write_emptied("would empty", f)?;
 
@@ -401,6 +400,19 @@ impl RestoreResult {
             write_prose!(f, "{cost}")?;
         }
         Ok(())
+    }
+
+    /// Writes what a repeated repair checks, and its dry run does not.
+    fn write_planned_comparison(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if !self.is_repair {
+            return Ok(());
+        }
+        write_prose!(
+            f,
+            "the real run also reads its blob metadata, which has {}, and replaces the tables if \
+             they are wrong about which blobs have metadata",
+            bytes(self.metadata_size)
+        )
     }
 
     fn write_no_change(&self, reason: &str, f: &mut Formatter<'_>) -> fmt::Result {
@@ -537,7 +549,7 @@ impl RestoreResult {
     }
 
     fn step_for_metadata(&self) -> Option<String> {
-        if !self.may_lack_metadata {
+        if !self.is_repair {
             return None;
         }
         let db = quoted(&self.db);

@@ -32,7 +32,8 @@ Exit codes:
   1  differs, or behind: the node has no snapshot of the latest epoch, or its
      database has not reached its snapshot
   2  invalid command line
-  3  unchecked: nothing to compare with, or something cannot be read";
+  3  unchecked: nothing to compare with, something cannot be read, or the
+     database may have lost writes";
 
 /// The help of `--config`. Unlike other commands, `status` needs the node's configuration even if
 /// other options name the chain.

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use snapshot_format::{BlobId, ContentDigest, Digest, Epoch};
 use snapshot_trust::ShardCount;
 
-use crate::advice::procedure::LostWrites;
 use crate::input::{PeersFile, SnapshotSetting};
 use crate::peers::{Count, LastBallots, MarkCount, Peers, Snapshot};
 use crate::recovery::plan::ChainView;
@@ -31,8 +30,9 @@ pub(super) struct Facts {
     /// The days since the newest snapshot, or else since the restore.
     pub(super) age: u64,
     pub(super) database: DatabaseState,
-    /// Set if the database is `Unreadable` because it may have lost writes.
-    pub(super) lost_writes: Option<LostWrites>,
+    /// Whether there is evidence of lost writes, which makes the database `Unreadable`. `None` if
+    /// there is none because the database was not read.
+    pub(super) has_lost_writes: Option<bool>,
     pub(super) snapshot_setting: SnapshotSetting,
     /// The value of `--n-shards`.
     pub(super) given_shards: Option<ShardCount>,

@@ -15,8 +15,10 @@
 //!
 //! A run, which is a [`Check`], has these stages:
 //!
-//! 1. `gather` reads the sources. Then `node` lists the artifacts, and loads their saved records.
-//! 2. `gather` compares the claims with the records. The result is the plain data in `facts`.
+//! 1. `gather` reads the sources. Then `node` lists the artifacts, reads the database, and loads
+//!    the saved records.
+//! 2. `gather` compares the claims with the records, and judges the reading of the database. The
+//!    result is the plain data in `facts`.
 //! 3. `verdict` decides, as a pure function of the facts. `wording` phrases the reason.
 //! 4. `planning` checks whether the node could recover from a lost disk.
 //! 5. `print` writes the metrics and the verdict. If the node differs, it then shows the
@@ -43,7 +45,7 @@ use std::{env, fs, mem};
 pub(crate) use self::args::{HELP, StatusArgs};
 use self::facts::Facts;
 use self::gather::other::DOWNLOAD;
-use self::gather::{Check, last_ballots, position};
+use self::gather::{Check, condition, last_ballots};
 use self::node::database;
 use self::planning::readiness::{Readiness, assess_readiness};
 use self::print::explain::{self, Explanation};
@@ -114,7 +116,7 @@ fn report_with_node(
     if let Readiness::NotRecoverable(warning) = &readiness {
         out.warn(report.absent.sentence_without_them(warning));
     }
-    let may_read_database = !check.node.database.is_access_denied;
+    let may_read_database = !check.node.database.is_access_denied();
     if may_read_database {
         match database::lacks_marks(&check.node.db) {
             Ok(true) => explain::warn_of_missing_list(check, verdict, out),
@@ -159,7 +161,8 @@ fn require_state_outside_database(args: &StatusArgs) -> Result<()> {
 /// Compares the node with the sources, and saves the state. Returns the verdict, and everything
 /// that could not be read or written.
 fn judge(check: &mut Check<'_>, out: &mut Output) -> Result<(Verdict, Vec<CliError>)> {
-    let compared = check.compare(out).and_then(|()| check.check_database(out));
+    // The database is judged even if the snapshot is unreadable, because it may have lost writes.
+    let compared = check.compare(out).and(check.judge_database(out));
     let saved =
         last_ballots::save(&check.node, &check.facts, out).and_then(|()| check.node.save(out));
     check.facts.is_state_lost = saved.is_err();
@@ -173,6 +176,7 @@ fn judge(check: &mut Check<'_>, out: &mut Output) -> Result<(Verdict, Vec<CliErr
             Verdict::default()
         }
     };
+    let saved = saved.and_then(|()| check.seen_database.save(&check.node, verdict.status, out));
     errors.extend(saved.err());
     Ok((verdict, errors))
 }
@@ -180,7 +184,7 @@ fn judge(check: &mut Check<'_>, out: &mut Output) -> Result<(Verdict, Vec<CliErr
 /// Returns the verdict on a node whose snapshots cannot be listed because of `error`. Also returns
 /// that error, possibly with more advice.
 fn judge_without_node(args: &StatusArgs, mut error: CliError) -> (Verdict, CliError) {
-    if position::is_disk_emptied(args, &error) {
+    if condition::is_disk_emptied(args, &error) {
         let verdict = Verdict {
             status: Status::Behind,
             reason: "is behind: it has neither a database nor a snapshot".to_owned(),

@@ -49,7 +49,7 @@ fn find_errors(check: &mut Check<'_>, out: &mut Output) -> Result<Vec<CliError>>
         out.line(format_args!("nothing in {} yet", Escaped(dir.display())))?;
     }
 
-    errors.extend(check.check_database(out).err());
+    errors.extend(check.judge_database(out).err());
     // The script needs access only to the snapshots, so an unreadable database is not an error. A
     // warning about it has already been printed. Lost writes are among the errors of the sources.
     if check.facts.database == DatabaseState::Unreadable {

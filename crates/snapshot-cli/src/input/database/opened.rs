@@ -26,7 +26,7 @@ use super::history::explain_missing_row;
 use super::moment::Moment;
 use super::past_boundary;
 use super::resolve::Resolved;
-use crate::advice::procedure::{LostWrites, Procedure};
+use crate::advice::procedure::Procedure;
 use crate::args::{OpenArgs, WalMode};
 use crate::error::{CliError, Result};
 use crate::interrupt::clean_up_on_signals;
@@ -118,7 +118,7 @@ pub(crate) fn open_families(
         if is_about_wal && expects_torn_tail {
             out.note_once(TORN_TAIL_IS_IGNORED);
         } else if is_about_wal && opened.has_damaged_log() {
-            let advice = Procedure::for_lost_writes(LostWrites::DamagedLog).unless_copy(Some(path));
+            let advice = Procedure::for_damaged_log(path).unless_copy(Some(path));
             out.warn_once(format!("{name}: {warning}; {advice}"));
         } else {
             out.warn_once(format!("{name}: {warning}"));

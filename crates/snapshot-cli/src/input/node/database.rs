@@ -5,8 +5,8 @@ use std::path::Path;
 
 use snapshot_file::position::Position;
 
-use crate::advice::procedure::{LostWrites, Procedure};
-use crate::error::{CliError, Result};
+use crate::advice::procedure::{Procedure, advice_if_behind};
+use crate::error::CliError;
 
 /// A read-only view of a node's database at one moment, with its marks of invalid blobs and its
 /// storage pools.
@@ -25,24 +25,13 @@ impl NodeDatabase {
     /// Whether this build can read databases.
     pub(crate) const IS_SUPPORTED: bool = cfg!(feature = "database");
 
-    /// Fails if the node would lose writes at its next start.
-    pub(crate) fn require_intact_logs(mut self) -> Result<Self> {
-        match self.corrupt_log.take() {
-            Some(error) => Err(error),
-            None => Ok(self),
-        }
-    }
-
     /// The advice if this database, whose path is `db`, is at an earlier event than a snapshot that
     /// its node wrote.
     pub(crate) fn advice_if_behind(&self, db: &Path) -> String {
         if self.corrupt_log.is_some() {
-            return Procedure::for_lost_writes(LostWrites::DamagedLog).to_string();
+            return Procedure::for_damaged_log(db).to_string();
         }
-        format!(
-            "if the database is from a backup, let the node catch up; otherwise {}",
-            Procedure::of(db)
-        )
+        advice_if_behind(db)
     }
 }
 
@@ -65,43 +54,58 @@ mod with_rocksdb {
         /// Opens `db`, and prints any warnings. A damaged WAL is read as far as the node itself
         /// would read it after a crash. The caller must report a [`Self::corrupt_log`].
         pub(crate) fn open(db: &Path, out: &mut Output) -> Result<Self> {
-            let meter = out.meter();
-            let read = |recovery| Self::read(db, &[AggregateBlobInfo], recovery, meter);
-
-            // Try the stricter mode first, and fall back to `PointInTime` only for a corrupt
-            // record. `PointInTime` also accepts a missing WAL file, which no crash can cause.
-            let mut result = read(WalRecovery::TolerateTornTail);
-            let has_corrupt_record = result.as_ref().is_err_and(|error| {
-                matches!(
-                    error.cause(),
-                    Some(OpenError::Log(WalError::Damaged { .. }))
-                )
-            });
-            let mut corrupt_log = None;
-            if has_corrupt_record {
-                corrupt_log = result.err().filter(|error| error.lost_writes().is_some());
-                result = read(WalRecovery::PointInTime);
+            match Self::read_marks(db, WalRecovery::TolerateTornTail, out) {
+                Err(error) if is_corrupt_record(&error) => Self::open_until_damage(db, error, out),
+                result => Ok(result.map_err(with_diagnosis)?.with_warnings_printed(out)),
             }
+        }
+
+        /// Like [`Self::open`], but fails if the node would lose writes at its next start.
+        pub(crate) fn open_intact(db: &Path, out: &mut Output) -> Result<Self> {
+            match Self::read_marks(db, WalRecovery::TolerateTornTail, out) {
+                Err(error) if is_corrupt_record(&error) && !error.has_damaged_log() => {
+                    Self::open_until_damage(db, error, out)
+                }
+                result => Ok(result.map_err(with_diagnosis)?.with_warnings_printed(out)),
+            }
+        }
+
+        fn read_marks(db: &Path, recovery: WalRecovery, out: &Output) -> Result<Self> {
+            Self::read(db, &[AggregateBlobInfo], recovery, out.meter())
+        }
+
+        /// Opens `db` with the writes before the corrupt record that `error` is about. This is only
+        /// a fallback, because it also accepts a missing WAL file, which no crash can cause.
+        fn open_until_damage(db: &Path, error: CliError, out: &mut Output) -> Result<Self> {
+            let database = Self::read_marks(db, WalRecovery::PointInTime, out);
             let database = Self {
-                corrupt_log,
-                ..result.map_err(with_diagnosis)?
+                // A corrupt record in a block's padding shows no loss.
+                corrupt_log: error.has_damaged_log().then_some(error),
+                ..database.map_err(with_diagnosis)?
             };
 
-            let name = Escaped(db.display());
             for warning in database.opened.warnings() {
-                match warning {
-                    // The caller reports this.
-                    OpenWarning::DamagedWal { .. } if database.corrupt_log.is_some() => {}
-                    OpenWarning::DamagedWal { .. } | OpenWarning::KilledWrite { .. }
-                        if !has_corrupt_record =>
-                    {
-                        out.note_once(TORN_TAIL_IS_IGNORED);
-                    }
-                    // This includes a corrupt record that shows no loss, as in a block's padding.
-                    _ => out.warn_once(format!("{name}: {warning}")),
+                let is_reported_by_caller = database.corrupt_log.is_some()
+                    && matches!(warning, OpenWarning::DamagedWal { .. });
+                if !is_reported_by_caller {
+                    out.warn_once(format!("{}: {warning}", Escaped(db.display())));
                 }
             }
             Ok(database)
+        }
+
+        /// Prints the warnings of a database whose WAL has at most an incomplete last record.
+        fn with_warnings_printed(self, out: &mut Output) -> Self {
+            let name = Escaped(self.opened.path().display());
+            for warning in self.opened.warnings() {
+                match warning {
+                    OpenWarning::DamagedWal { .. } | OpenWarning::KilledWrite { .. } => {
+                        out.note_once(TORN_TAIL_IS_IGNORED);
+                    }
+                    _ => out.warn_once(format!("{name}: {warning}")),
+                }
+            }
+            self
         }
 
         /// Opens the node's state, its storage pools and these `tables`. Fails if the WAL is
@@ -187,6 +191,13 @@ mod with_rocksdb {
         }
     }
 
+    fn is_corrupt_record(error: &CliError) -> bool {
+        matches!(
+            error.cause(),
+            Some(OpenError::Log(WalError::Damaged { .. }))
+        )
+    }
+
     /// If `error` is due to damage, adds advice on whether the node can start, and how to recover.
     fn with_diagnosis(error: CliError) -> CliError {
         match error.cause().and_then(advice_for_node) {
@@ -207,22 +218,6 @@ mod without_rocksdb {
     impl NodeDatabase {
         pub(crate) fn open(_: &Path, _: &mut Output) -> Result<Self> {
             Err(CliError::not_built(FailureKind::Database, "read databases"))
-        }
-
-        pub(crate) const fn require_intact_status(self) -> Result<Self> {
-            Ok(self)
-        }
-
-        pub(crate) const fn require_tables(_: &Path) -> Result<()> {
-            Ok(())
-        }
-
-        pub(crate) fn require_files(db: &Path, _: &mut Output) -> Result<()> {
-            Err(CliError::database_not_built(db))
-        }
-
-        pub(crate) const fn unknown_pool(&self) -> Result<Option<String>> {
-            Ok(None)
         }
     }
 }

@@ -43,12 +43,21 @@ pub(crate) fn read(database: &NodeDatabase, boundary: Boundary, out: &Output) ->
         opened, position, ..
     } = database;
     require_reached(opened.path(), position, boundary)?;
-    let list = list_all(opened, boundary.epoch, out)
-        .map_err(|error| explain_missing_row(error, opened.path(), position))?;
     Ok(NodeMarks {
-        list,
+        list: list_before(database, boundary.epoch, out)?,
         incompleteness: Incompleteness::of(opened)?,
     })
+}
+
+/// Reads the marks of all epochs, however far the node has advanced.
+pub(crate) fn read_all(database: &NodeDatabase, out: &Output) -> Result<InvalidBlobs> {
+    let after_every_epoch = Epoch(u32::MAX);
+    list_before(database, after_every_epoch, out)
+}
+
+fn list_before(database: &NodeDatabase, epoch: Epoch, out: &Output) -> Result<InvalidBlobs> {
+    list_all(&database.opened, epoch, out)
+        .map_err(|error| explain_missing_row(error, database.opened.path(), &database.position))
 }
 
 impl Incompleteness {

@@ -238,20 +238,21 @@ fn status_does_not_suggest_a_repair_that_depends_on_the_vote_of_an_unreachable_p
 }
 
 #[test]
-fn status_caches_the_nodes_invalid_blob_marks_between_runs() {
+fn status_does_not_cache_the_nodes_invalid_blob_marks() {
     let fleet = Fleet::new();
     fleet.node(&[0, 1]);
     fleet.peer("b", &[0, 1]);
     let _running = make_database(&fleet.path("db"), &ColumnFamily::ALL);
     assert_eq!(fleet.status("agrees", "b")["warnings"], json!([]));
 
-    // Without the manifest, only the state has the marks.
     let manifest = fs::read_to_string(fleet.path("db/CURRENT")).expect("read");
     fs::remove_file(fleet.path("db").join(manifest.trim_end())).expect("removed");
-    assert_eq!(fleet.status("agrees", "b")["warnings"], json!([]));
+    let later_run = fleet.status("unchecked", "b");
+    let warnings = later_run["warnings"].to_string();
+    assert!(warnings.contains("database cannot be read"), "{warnings}");
+
     fs::remove_dir_all(fleet.path("state")).expect("removed");
-    let warnings = fleet.status("unchecked", "b")["warnings"].to_string();
-    assert!(warnings.contains("only the rows are judged"), "{warnings}");
+    assert_eq!(fleet.status("unchecked", "b"), later_run);
 }
 
 #[test]

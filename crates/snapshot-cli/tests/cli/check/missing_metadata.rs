@@ -243,7 +243,7 @@ fn repair_after_a_lost_wal_prints_a_command_that_lists_blobs_with_missing_metada
 }
 
 #[test]
-fn repair_of_an_intact_wal_suggests_listing_missing_metadata_only_with_point_in_time() {
+fn every_repair_suggests_listing_missing_metadata() {
     for command in ["restore peer.bin", "bootstrap --peer peer"] {
         let host = Host::new(2);
         let suggests_list = |options: &str| {
@@ -254,12 +254,9 @@ fn repair_of_an_intact_wal_suggests_listing_missing_metadata_only_with_point_in_
         assert!(!suggests_list("--db new --wal-recovery point-in-time"));
 
         host.unpack("healthy", "db");
-        for _ in 0..2 {
-            assert!(suggests_list(
-                "--db db --replace-tables --wal-recovery point-in-time"
-            ));
+        for option in ["", "", " --wal-recovery point-in-time"] {
+            assert!(suggests_list(&format!("--db db --replace-tables{option}")));
         }
-        assert!(!suggests_list("--db db --replace-tables"));
     }
 }
 

@@ -375,7 +375,7 @@ fn repair_warns_of_lost_blob_metadata_if_an_older_wal_file_is_damaged() {
         let host = stopped_node();
         damage(&host, File::OlderLog, kind);
         for line in [DRY_RUN, IF_ABSENT] {
-            host.run(line).refused(3, &["A damaged WAL"]);
+            host.run(line).refused(3, &["Repair a database"]);
         }
 
         let dry_run = printed(&host.run(&format!("{REPAIR} --dry-run")).exits(0));

@@ -1,5 +1,6 @@
-//! After lost writes, every command leads to the procedure "A damaged WAL", and no healthy node
-//! gets that advice.
+//! After lost writes, every command leads to the repair, and no healthy node gets that advice.
+
+mod status;
 
 use std::fs;
 use std::path::PathBuf;
@@ -21,8 +22,9 @@ const REPAIR: &str = "bootstrap --config node.yaml --peer peer --replace-tables"
 const WAL_REPAIR: &str = "bootstrap --config node.yaml --peer peer --replace-tables --keep-old \
     --wal-recovery point-in-time";
 
-const PROCEDURE: &str = "A damaged WAL";
-const DRY_RUN: &str = "--replace-tables --keep-old --wal-recovery point-in-time --dry-run";
+const PROCEDURE: &str = "Repair a database";
+const DRY_RUN: &str = "--replace-tables --keep-old --dry-run";
+const WAL_DRY_RUN: &str = "--replace-tables --keep-old --wal-recovery point-in-time --dry-run";
 const DO_NOT_START: &str = "do not start the node before the repair";
 
 const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
@@ -108,7 +110,7 @@ fn lose_registration(host: &Host, family: &str) {
 fn assert_no_alarm(host: &Host, lines: &[&str]) {
     for line in lines {
         let text = printed(&host.run(line));
-        for words in [PROCEDURE, DO_NOT_START, "lost writes"] {
+        for words in [WAL_DRY_RUN, DO_NOT_START, "lost writes"] {
             assert!(!text.contains(words), "{line}: {text}");
         }
     }
@@ -201,8 +203,7 @@ fn lost_writes_are_not_reported_for_an_operand_of_a_newer_node() {
 
     host.run(STATUS).exits(0);
     assert_no_alarm(&host, &[STATUS, PUBLISH, "check db"]);
-    let repair = printed(&host.run(REPAIR).exits(0));
-    assert!(!repair.contains("--missing-metadata"), "{repair}");
+    host.run(REPAIR).exits(0);
 }
 
 #[test]
@@ -241,10 +242,10 @@ fn commands_name_the_wal_repair_and_forbid_a_start_if_a_log_is_damaged() {
             "invalid-blobs db --all -o list",
         ] {
             let text = printed(&host.run(line));
-            for words in [PROCEDURE, DRY_RUN, DO_NOT_START] {
+            for words in [PROCEDURE, WAL_DRY_RUN, DO_NOT_START] {
                 assert!(text.contains(words), "{line}: {text}");
             }
-            for words in ["Wrong tables", "can still start"] {
+            for words in [DRY_RUN, "can still start", "keep the node running"] {
                 assert!(!text.contains(words), "{line}: {text}");
             }
         }
@@ -296,7 +297,7 @@ fn status_prints_no_start_for_a_damaged_node_that_differs_or_has_no_snapshot() {
         assert!(text.contains(verdict), "{text}");
         assert!(!text.contains("systemctl start"), "{text}");
         let last_line = text.lines().last().expect("a line");
-        for words in [DRY_RUN, DO_NOT_START] {
+        for words in [WAL_DRY_RUN, DO_NOT_START] {
             assert!(last_line.contains(words), "{text}");
         }
     };
@@ -346,7 +347,7 @@ fn status_keeps_failing_if_a_log_that_was_seen_corrupt_is_truncated() {
 }
 
 #[test]
-fn status_names_no_other_repair_if_a_truncated_log_leaves_the_database_behind() {
+fn status_reports_lost_writes_if_a_truncated_log_leaves_the_database_behind() {
     let host = stopped_node();
     fs::remove_dir_all(host.path("db")).expect("removed");
     host.unpack("behind", "db");
@@ -357,50 +358,12 @@ fn status_names_no_other_repair_if_a_truncated_log_leaves_the_database_behind() 
     host.run(STATUS).exits(3);
 
     fs::write(&log, intact).expect("written");
-    let text = printed(&host.run(STATUS).refused(3, &[DRY_RUN]));
-    assert!(!text.contains("Wrong tables"), "{text}");
+    host.run(STATUS).refused(3, &["lost writes", DRY_RUN]);
 
     // Without the record, the database is only behind.
     let without_record = STATUS.replace("state state", "state new");
     let text = printed(&host.run(&without_record).exits(1));
-    assert!(text.contains("Wrong tables"), "{text}");
-}
-
-#[test]
-fn status_passes_again_once_a_running_node_has_flushed_the_writes_of_a_corrupt_log() {
-    let host = stopped_node();
-    let node = host.open("db");
-    for key in ["a", "b", "c"] {
-        node.put(key, [7; 200]).expect("written");
-    }
-    corrupt_log(&host);
-    host.run(STATUS).exits(3);
-
-    node.flush().expect("flushed");
-    assert_quiet_success(&host, STATUS);
-}
-
-#[test]
-fn status_reads_the_wal_only_once_for_a_checkpoint_beside_an_earlier_snapshot() {
-    let host = stopped_node();
-    host.take_checkpoint(CHECKPOINT);
-    host.write_boundary(CHECKPOINT, 1);
-    let earlier = "db/blob_info_snapshots/snapshot_epoch_5.bin";
-    fs::rename(host.path(SNAPSHOT), host.path(earlier)).expect("renamed");
-    fs::remove_file(host.path("blob-snapshot-peers")).expect("removed");
-    let node = host.open("db");
-    for key in ["a", "b", "c"] {
-        node.put(key, [7; 200]).expect("written");
-    }
-
-    let status = "status --config node.yaml --reference reference --n-shards 10 --state";
-    host.run(&format!("{status} state")).exits(0);
-
-    // The damage shows which run reads the WAL: only the one without a saved result.
-    corrupt_log(&host);
-    host.run(&format!("{status} state")).exits(0);
-    host.run(&format!("{status} new"))
-        .refused(3, &[DO_NOT_START]);
+    assert!(!text.contains("lost writes"), "{text}");
 }
 
 #[test]
@@ -417,7 +380,7 @@ fn status_passes_again_if_a_missing_log_is_put_back() {
 }
 
 #[test]
-fn commands_name_the_wal_repair_for_an_operand_without_a_row() {
+fn commands_name_the_repair_for_an_operand_without_a_row() {
     for is_running in [false, true] {
         let host = stopped_node();
         lose_registration(&host, AGGREGATE);
@@ -433,33 +396,34 @@ fn commands_name_the_wal_repair_for_an_operand_without_a_row() {
             "invalid-blobs db --all -o list",
         ] {
             let stderr = host.run(line).refused(3, &[PROCEDURE, DRY_RUN]).stderr;
-            assert!(!stderr.contains("newer software"), "{line}: {stderr}");
+            for words in ["newer software", "point-in-time", DO_NOT_START] {
+                assert!(!stderr.contains(words), "{line}: {stderr}");
+            }
         }
     }
 }
 
 #[test]
-fn restore_without_replace_tables_names_the_wal_repair_after_lost_writes() {
-    let assert_hints = |host: &Host, options: &str| {
+fn restore_without_replace_tables_names_the_wal_option_only_for_a_damaged_log() {
+    let assert_hints = |host: &Host, options: &str, dry_run: &str| {
         for command in [
             BOOTSTRAP,
             "restore peer.bin --db db",
             "restore peer.bin --db db --dry-run",
         ] {
             let line = format!("{command}{options}");
-            let stderr = host.run(&line).refused(3, &[PROCEDURE, DRY_RUN]).stderr;
-            assert!(!stderr.contains("Wrong tables"), "{line}: {stderr}");
+            host.run(&line).refused(3, &[PROCEDURE, dry_run]);
         }
     };
 
     let host = stopped_node();
-    host.run(BOOTSTRAP).refused(3, &["Wrong tables"]);
+    assert_hints(&host, "", DRY_RUN);
     lose_registration(&host, OBJECTS);
-    assert_hints(&host, "");
+    assert_hints(&host, "", DRY_RUN);
 
     let host = stopped_node();
     corrupt_log(&host);
-    assert_hints(&host, " --wal-recovery point-in-time");
+    assert_hints(&host, " --wal-recovery point-in-time", WAL_DRY_RUN);
 }
 
 #[test]
@@ -482,7 +446,7 @@ fn dry_run_suggests_no_repair_without_the_backup_that_was_requested() {
 }
 
 #[test]
-fn check_names_the_wal_repair_if_only_one_table_has_kept_a_write() {
+fn check_names_the_repair_if_only_one_table_has_kept_a_write() {
     let host = stopped_node();
     merge(&host, OBJECTS, &[operand(OBJECTS, ChangeType::Register)]);
     let stderr = host.run("check db").exits(1).stderr;
@@ -490,10 +454,12 @@ fn check_names_the_wal_repair_if_only_one_table_has_kept_a_write() {
 }
 
 #[test]
-fn repair_without_wal_option_handles_lost_metadata_after_an_operand_without_a_row() {
-    for family in [AGGREGATE, OBJECTS] {
+fn repair_handles_lost_metadata_whether_or_not_a_row_shows_the_loss() {
+    for family in [Some(AGGREGATE), Some(OBJECTS), None] {
         let host = stopped_node();
-        lose_registration(&host, family);
+        if let Some(family) = family {
+            lose_registration(&host, family);
+        }
         // The flag has survived, but the metadata has not.
         let flag = BlobInfoOperand::MarkMetadataStored(true);
         merge(&host, AGGREGATE, &[flag.encode()]);
@@ -509,7 +475,7 @@ fn repair_without_wal_option_handles_lost_metadata_after_an_operand_without_a_ro
             let row = BlobInfo::decode(&row).expect("a row");
             let mut without_flag = row;
             without_flag.set_metadata_stored(false);
-            assert_eq!(row, without_flag, "{family}");
+            assert_eq!(row, without_flag, "{family:?}");
         }
     }
 }

@@ -16,7 +16,7 @@ const IF_ABSENT: &str = "bootstrap --config node.yaml --peer peer --if-absent";
 const REPAIR: &str = "bootstrap --config node.yaml --peer peer --replace-tables";
 const CHECK: &str = "check db --files";
 
-const DRY_RUN: &str = "--replace-tables --dry-run";
+const DRY_RUN: &str = "--replace-tables --keep-old --dry-run";
 const WAL_DRY_RUN: &str = "--wal-recovery point-in-time --dry-run";
 const REWRITE: &str = "write its name and a newline to CURRENT";
 const LOST: &str = "A lost database";

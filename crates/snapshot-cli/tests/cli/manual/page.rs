@@ -112,6 +112,19 @@ impl Page {
         self.exits(0, host, heading, index)
     }
 
+    /// Like [`Self::run`], but appends `option` to the block's last command.
+    #[track_caller]
+    pub(super) fn run_with_option(
+        &mut self,
+        host: &Host,
+        heading: &str,
+        index: usize,
+        option: &str,
+    ) -> String {
+        let script = format!("{} {option}", self.cover(heading, index).script);
+        host.exits(0, &as_in_home_of_root(&script))
+    }
+
     /// Runs a block that must exit with `code`, and returns its output.
     #[track_caller]
     pub(super) fn exits(&mut self, code: i32, host: &Host, heading: &str, index: usize) -> String {

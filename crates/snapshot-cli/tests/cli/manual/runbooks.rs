@@ -128,9 +128,15 @@ fn commands_on_the_recovery_page_of_the_manual_work() {
         lost_database(page, &Host::with_ten_shards(layout));
         rehearsal(page, &Host::with_ten_shards(layout));
         without_peers(page, &Host::with_ten_shards(layout));
+        for (index, command) in ["local-admin", "MainPID"].into_iter().enumerate() {
+            let heading = "Save the writes of a running node";
+            page.skip(heading, index, command, "needs a running Walrus node");
+        }
         page.skip("Start the node", 0, "curl", "needs a running Walrus node");
     });
 }
+
+const REPAIR: &str = "Repair a database";
 
 fn wrong_tables_and_back(page: &mut Page, host: &Host) {
     host.become_like_mainnet();
@@ -138,17 +144,17 @@ fn wrong_tables_and_back(page: &mut Page, host: &Host) {
     let before = host.succeeds("files_in db");
     // Nothing was kept yet, so going back must not move the only database.
     page.exits(2, host, "Going back", 0);
-    let dry_run = page.run(host, "Wrong tables", 0);
+    let dry_run = page.run(host, REPAIR, 0);
     assert!(dry_run.contains("preflight passed"), "{dry_run}");
     let promise = "if any table changes, the previous database would be kept as /";
     assert!(dry_run.contains(promise), "{dry_run}");
     assert_eq!(host.succeeds("files_in db"), before);
 
-    page.run(host, "Wrong tables", 1);
+    page.run(host, REPAIR, 1);
     host.succeeds("node_was stop; has_rows_of $V2; has_events");
     host.succeeds("ls db/blob_info_snapshots/snapshot_epoch_11.bin.before-restore");
     let repaired = host.succeeds("files_in db");
-    let again = page.run(host, "Wrong tables", 0);
+    let again = page.run(host, REPAIR, 0);
     assert!(again.contains(".old already exists"), "{again}");
 
     // With an older copy in the other possible place, going back must not guess.
@@ -182,12 +188,12 @@ fn wrong_tables_and_back(page: &mut Page, host: &Host) {
     assert_eq!(host.succeeds("files_in db"), before);
     host.succeeds("has_rows_of db/blob_info_snapshots/*.before-restore; has_events");
     // Going back leaves nothing that prevents another repair.
-    page.run(host, "Wrong tables", 1);
+    page.run(host, REPAIR, 1);
 }
 
 /// Plays the steps up to the node's start. `lost_metadata` plays the remaining steps.
 fn damaged_wal(page: &mut Page, host: &Host) {
-    const HEADING: &str = "A damaged WAL";
+    const OPTION: &str = "--wal-recovery point-in-time";
 
     host.become_like_mainnet();
     host.succeeds(
@@ -196,15 +202,15 @@ fn damaged_wal(page: &mut Page, host: &Host) {
     host.exits(1, "blob-snapshot check db --files");
     let damaged = host.succeeds("files_in db");
 
-    let dry_run = page.run(host, HEADING, 0);
+    let refusal = page.exits(3, host, REPAIR, 0);
+    assert!(refusal.contains(OPTION), "{refusal}");
+    let dry_run = page.run_with_option(host, REPAIR, 0, OPTION);
     assert!(dry_run.contains("preflight passed"), "{dry_run}");
     assert_eq!(host.succeeds("files_in db"), damaged);
 
-    let repair = page.run(host, HEADING, 1);
+    let repair = page.run_with_option(host, REPAIR, 1, OPTION);
     assert!(repair.contains("--missing-metadata"), "{repair}");
-    page.run(host, HEADING, 2);
-    host.succeeds("node_was stop start; has_rows_of $V2; has_events");
-    page.skip(HEADING, 3, "curl", "needs a running Walrus node");
+    host.succeeds("node_was stop stop; has_rows_of $V2; has_events");
 }
 
 fn lost_database(page: &mut Page, host: &Host) {

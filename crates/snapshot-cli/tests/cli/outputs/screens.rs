@@ -102,6 +102,8 @@ fn terminal_output_of_repair_and_lost_disk_recovery_matches_the_saved_transcript
         assert!(below_rows.contains("db.old before the repair"), "{blocked}");
 
         session.show("bootstrap --config node.yaml --replace-tables --keep-old --dry-run");
+        // The suggested repair is only tried here, because `status` must still find the difference.
+        session.follow(&[("--keep-old", "--keep-old --dry-run")], 0);
         session.show(STATUS);
         session.show_suggested();
         session.show("publish --config node.yaml --to store-a --n-shards 10");

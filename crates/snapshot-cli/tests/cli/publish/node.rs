@@ -675,7 +675,7 @@ fn publish_fails_and_leaves_the_store_unchanged_if_the_nodes_database_is_empty()
     }
     drop(make_database(&node.path("db"), &ColumnFamily::ALL));
     node.run(&publish)
-        .refused(3, &["is empty", "--replace-tables --dry-run"]);
+        .refused(3, &["is empty", "--replace-tables --keep-old --dry-run"]);
     assert_eq!((node.catalog(), list()), before);
 
     // Nothing shows any more whether a restore has withdrawn the snapshot, so no store gets it.

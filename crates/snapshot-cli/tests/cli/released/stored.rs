@@ -497,7 +497,13 @@ mod since_release_0_4 {
     #[test]
     fn status_uses_invalid_blob_lists_saved_by_an_earlier_release_if_peers_are_down() {
         for dir in RELEASES.map(stored_by) {
-            let snapshots = dir.path().canonicalize().expect("a directory").join("node");
+            // Like the recorded node, this database has the rows of the snapshot, but no marks.
+            command(dir.path(), "restore counted.bin --db node").exits(0);
+            let db = dir.path().canonicalize().expect("a directory").join("node");
+            let snapshots = db.join("blob_info_snapshots");
+            fs::remove_file(db.join("TABLES_ORIGIN")).expect("removed");
+            fs::remove_dir_all(&snapshots).expect("removed");
+
             let own = snapshots.join("snapshot_epoch_11.bin");
             fs::create_dir(&snapshots).expect("created");
             fs::copy(dir.path().join("counted.bin"), &own).expect("copied");
@@ -532,8 +538,8 @@ mod since_release_0_4 {
 
             // The second run reads what the first one has saved.
             for _ in 0..2 {
-                let status =
-                    "status --snapshot-dir node --state status/state --peer b --peer c --json";
+                let status = "status --snapshot-dir node/blob_info_snapshots --state status/state \
+                    --peer b --peer c --json";
                 let report = command(dir.path(), status).exits(1).json();
                 assert_eq!(report["missing_marks"].as_array().map(Vec::len), Some(6));
                 assert_eq!(report["repair"], json!([]));

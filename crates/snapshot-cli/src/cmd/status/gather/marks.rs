@@ -4,85 +4,65 @@
 //! differ in them. Each peer publishes its marks as a list, together with that list's digest.
 //!
 //! 1. Collect the digest of each peer's list.
-//! 2. Read the node's marks from its database, and download each distinct list. Both are cached
-//!    for later runs.
+//! 2. Download each distinct list, and cache it for later runs.
 //! 3. Count each mark. The node differs if it lacks a mark that more than half of the nodes have.
 
-use snapshot_format::{Epoch, InvalidBlobsDigest};
+use snapshot_format::{Epoch, InvalidBlob, InvalidBlobs, InvalidBlobsDigest};
 
+use super::condition::warn_of_unread_marks;
 use crate::advice::storage_dir::has_database;
+use crate::cmd::status::args::StatusArgs;
 use crate::cmd::status::facts::{Facts, MarkFacts};
 use crate::cmd::status::node::Node;
-use crate::cmd::status::node::database::is_checksum_mismatch;
-use crate::cmd::status::node::saved_marks::own_marks;
+use crate::cmd::status::node::reading::{Marks, Reading};
+use crate::cmd::status::node::saved_lists::SavedLists;
 use crate::cmd::status::planning::lookups::ListCache;
-use crate::error::Result;
+use crate::error::{CliError, FailureKind};
 use crate::input::Boundary;
-use crate::interrupt::causing_signal;
 use crate::output::{Escaped, Output, joined};
 use crate::peers::{Count, MarkCount, OwnMarks, PeerLists, Peers, describe_disputes};
 
 /// Counts the votes for each mark in `epoch`, and warns of marks on which the nodes disagree.
 /// Returns `None` if there is nothing to compare, or if the node's marks cannot be read.
 pub(super) fn compare(
+    args: &StatusArgs,
     node: &mut Node,
     epoch: Epoch,
     facts: &Facts,
     cache: &ListCache,
     out: &mut Output,
-) -> Result<Option<MarkFacts>> {
+) -> Option<MarkFacts> {
     let peers = &facts.peers_with_cache;
-    let Some(saved) = node.saved.get_mut(&epoch) else {
-        return Ok(None);
-    };
-    let Some(artifact) = node.present.get(&epoch) else {
-        return Ok(None);
-    };
+    let saved = node.saved.get_mut(&epoch)?;
+    let artifact = node.present.get(&epoch)?;
     if saved.record.version.has_marks() || peers.is_empty() {
-        return Ok(None);
+        return None;
     }
 
     let digests = peers.lists(epoch);
-    let has_database = has_database(&node.db);
-    if has_database {
+    if has_database(&node.db) {
         warn_of_peers_without_list(peers, &digests, epoch, out);
     }
     let any_peer_has_list = digests.values().next().is_some();
     if !any_peer_has_list {
-        return Ok(None);
+        return None;
     }
 
     let boundary = Boundary::of_artifact(artifact).unwrap_or(Boundary::of_epoch(epoch));
-    let earlier = saved.marks.take();
-    let marks = match own_marks(earlier, &node.db, &mut node.database, boundary, out) {
-        Ok(marks) => saved.marks.insert(marks),
-        Err(error) if causing_signal(&error).is_some() => return Err(error),
-        // `position::check` reports that this user may not read the database.
-        Err(_) if node.database.is_access_denied => return Ok(None),
-        Err(_) if !has_database => {
-            out.warn(
-                "only the rows are judged, because the marks of invalid blobs are in the \
-                 node's database",
-            );
-            return Ok(None);
-        }
-        Err(error) => {
-            // A corrupt table must affect the verdict: the node still reports itself as `Active`,
-            // but fails the requests that read the table.
-            node.database.has_failed |= is_checksum_mismatch(&error);
-            let effect = "only the rows are judged, because the node's marks of invalid blobs \
-                cannot be read";
-            node.database.report(effect, error, out);
-            return Ok(None);
-        }
-    };
-    let node_marks = marks.own();
+    let node_marks = own_marks(args, &node.database, boundary, out)?;
 
     // Cached lists stand in for the lists that cannot be downloaded in this run.
     let downloaded = cache.get(&facts.peers, epoch);
     let mut known = downloaded.clone();
-    marks.add_to(&mut known, epoch);
-    marks.remember(&known, &digests);
+    if let Some(cached) = &saved.peer_lists {
+        cached.add_to(&mut known, epoch);
+    }
+    // A peer's list needs no download if it has the digest of the node's own marks.
+    if let Ok(own_list) = InvalidBlobs::complete(epoch, node_marks.clone()) {
+        known.failures.remove(&own_list.digest());
+        known.read.insert(own_list.digest(), own_list);
+    }
+    saved.peer_lists = Some(SavedLists::new(&known, &digests));
 
     let votes = PeerLists {
         peers,
@@ -100,11 +80,55 @@ pub(super) fn compare(
         lists: &downloaded,
     };
     let trusted_count = trusted_votes.count(OwnMarks::Voting(&node_marks));
-    Ok(Some(MarkFacts {
+    Some(MarkFacts {
         confirming_peers: confirming_peers(&count, &trusted_count),
         count,
         has_newer_list: known.has_newer(),
-    }))
+    })
+}
+
+/// The node's marks from before `boundary`. If they are unknown, this says why, unless
+/// [`condition`](super::condition) does.
+fn own_marks(
+    args: &StatusArgs,
+    reading: &Reading,
+    boundary: Boundary,
+    out: &mut Output,
+) -> Option<Vec<InvalidBlob>> {
+    let tables = match reading {
+        Reading::Readable(tables) => tables,
+        Reading::Absent => {
+            let limit = "only the rows are judged, because the marks of invalid blobs are in the \
+                node's database";
+            // A directory that `--snapshot-dir` names need not be inside a database.
+            if args.snapshot_dir.is_some() {
+                out.note(limit);
+            } else {
+                out.warn(limit);
+            }
+            return None;
+        }
+        Reading::NotBuilt => {
+            let error = CliError::not_built(FailureKind::Database, "read databases");
+            warn_of_unread_marks(&error, out);
+            return None;
+        }
+        Reading::AccessDenied | Reading::Damaged(_) | Reading::Failed(_) => return None,
+    };
+
+    match &tables.marks {
+        // A database that is behind may yet get the marks that it lacks.
+        Marks::Read(_) if tables.position.is_behind(boundary) => None,
+        Marks::Read(marks) => {
+            let earlier = marks.iter().filter(|mark| mark.epoch < boundary.epoch);
+            Some(earlier.copied().collect())
+        }
+        Marks::Unsupported(error) => {
+            warn_of_unread_marks(error, out);
+            None
+        }
+        Marks::Unreadable(_) => None,
+    }
 }
 
 /// Counts the trusted peers that confirm each mark that the node lacks, and returns the minimum.

@@ -17,16 +17,18 @@
 //! | `cached_claims`, `last_ballots` | supply the last answers of the sources that fail |
 //! | `other` | downloads another node's snapshot, or only its header |
 //! | `marks` | compares the node's marks of invalid blobs with the peers' lists |
-//! | `position` | checks that the node's database has reached its newest snapshot |
+//! | `condition` | checks that the node's database is intact, and has reached its newest snapshot |
 //! | `seen_damage` | remembers a damaged log, which a start of the node would hide |
+//! | `seen_database` | remembers the node's database, which a missing mount would hide |
 
 pub(super) mod cached_claims;
+pub(super) mod condition;
 pub(super) mod last_ballots;
 mod marks;
 pub(super) mod other;
-pub(super) mod position;
 mod reference;
 mod seen_damage;
+mod seen_database;
 mod sources;
 
 use std::cell::RefCell;
@@ -39,7 +41,8 @@ use snapshot_transport::{Catalog, Location};
 use snapshot_trust::ShardCount;
 
 use self::other::{FailedDownload, OtherSnapshot, is_fault_of_mirrors};
-use self::seen_damage::SeenDamage;
+use self::seen_damage::{FileState, HiddenDamage, SeenDamage};
+use self::seen_database::SeenDatabase;
 use self::sources::Sources;
 use super::args::StatusArgs;
 use super::facts::{Claimant, DatabaseState, Facts, Rows, SnapshotId};
@@ -68,7 +71,8 @@ const MAX_ATTEMPTS: usize = 3;
 pub(super) struct Check<'a> {
     pub(super) args: &'a StatusArgs,
     pub(super) node: Node,
-    seen_damage: SeenDamage,
+    hidden_damage: Option<HiddenDamage>,
+    pub(super) seen_database: SeenDatabase,
     pub(super) sources: Sources,
     pub(super) facts: Facts,
     pub(super) failed_downloads: Vec<FailedDownload>,
@@ -87,7 +91,7 @@ struct Probe {
 }
 
 impl<'a> Check<'a> {
-    /// Asks the sources and lists the node's snapshots, without comparing them.
+    /// Asks the sources, lists the node's snapshots and reads its database, without judging them.
     pub(super) fn open(args: &'a StatusArgs, out: &mut Output) -> Result<Self> {
         // Later errors can then suggest the command that recovers this node.
         remember_node(&args.installation.db, &bootstrap_command(args, ""));
@@ -100,9 +104,14 @@ impl<'a> Check<'a> {
         let mut sources = Sources::read(args, &mut facts, out)?;
         // The directory is listed last: a boundary during the run must not make the node appear to
         // be behind.
+        let before_reading = FileState::of(&args.installation.db);
         let mut node = Node::open(args, &mut facts, out)?;
+
+        // Damage is saved at once, because the run may be killed during a download.
         let seen_damage = SeenDamage::load(args.state.clone(), &node)?;
-        seen_damage.apply(&mut node);
+        let saved_damage = seen_damage.save(&node, before_reading, out);
+        sources.errors.extend(saved_damage.err());
+        let seen_database = SeenDatabase::load(args.state.clone(), &node)?;
 
         // `--as-watch` imitates the script `blob-snapshot-watch`, which caches no answers.
         let cached_votes = if args.as_watch {
@@ -127,7 +136,8 @@ impl<'a> Check<'a> {
             probes: RefCell::default(),
             args,
             node,
-            seen_damage,
+            hidden_damage: seen_damage.hidden(),
+            seen_database,
             sources,
             facts,
         })
@@ -179,8 +189,14 @@ impl<'a> Check<'a> {
 
             let rows = self.compare_claims(epoch);
             if rows == Rows::Equal && is_newest && !self.args.as_watch {
-                self.facts.marks =
-                    marks::compare(&mut self.node, epoch, &self.facts, &self.lists, out)?;
+                self.facts.marks = marks::compare(
+                    self.args,
+                    &mut self.node,
+                    epoch,
+                    &self.facts,
+                    &self.lists,
+                    out,
+                );
             }
             if rows != Rows::Unknown {
                 break;
@@ -228,20 +244,31 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Checks that the node's database has reached its newest snapshot and has lost no writes, then
-    /// closes the database.
-    pub(super) fn check_database(&mut self, out: &mut Output) -> Result<()> {
-        let state = position::check(self.args, &mut self.node, out);
-        let remembered = self.seen_damage.update(&self.node, out);
-        self.node.database.close();
-        self.facts.database = state?;
-
-        self.sources.errors.extend(remembered.err());
-        if let Some((lost_writes, error)) = self.node.database.lost_writes.take() {
-            self.facts.database = DatabaseState::Unreadable;
-            self.facts.lost_writes = Some(lost_writes);
+    /// Adds to the facts whether the node's database is intact, and has reached its newest snapshot.
+    pub(super) fn judge_database(&mut self, out: &mut Output) -> Result<()> {
+        let hidden_damage = self.hidden_damage.as_ref();
+        let lost_writes = condition::lost_writes(&self.node.database, hidden_damage);
+        let is_readable = self.node.database.position().is_some();
+        if let Some(error) = lost_writes {
             self.sources.errors.push(error);
+            self.facts.has_lost_writes = Some(true);
+        } else if let Some(damage_in_copy) = hidden_damage {
+            let error = damage_in_copy.to_error();
+            out.warn_with_hint(&one_line(&error), &error);
         }
+        if is_readable {
+            self.facts.has_lost_writes.get_or_insert(false);
+        }
+
+        let state = condition::judge(self.args, &self.node, &self.seen_database, out)?;
+        if is_readable && state == DatabaseState::NoKnownProblem {
+            self.node.remember_database();
+        }
+        // Lost writes explain a database that is behind, so they decide the verdict.
+        self.facts.database = match self.facts.has_lost_writes {
+            Some(true) => DatabaseState::Unreadable,
+            _ => state,
+        };
         Ok(())
     }
 

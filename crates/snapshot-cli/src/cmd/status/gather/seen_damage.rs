@@ -3,7 +3,7 @@
 //! A node that starts on such a WAL drops writes, and its database looks intact afterwards. systemd
 //! can restart the node before anyone has read the alert, so the alert must outlast that start. It
 //! ends with a repair or a new database, or if the damage goes away without a loss. For example,
-//! the operator may put a missing log back.
+//! the operator may put a missing log back, or the running node may flush its writes.
 //!
 //! The timer shares this record with runs by hand, because the operator answers the timer's alert
 //! with such a run.
@@ -14,63 +14,73 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::advice::hint::quoted_path;
-use crate::advice::procedure::{LostWrites, Procedure};
+use crate::advice::procedure::Procedure;
 use crate::advice::storage_dir::names_in;
 use crate::cmd::status::node::Node;
 use crate::cmd::status::node::database::tables_id;
-use crate::cmd::status::node::replaced::database_identity;
+use crate::cmd::status::node::identity::Identity;
+use crate::cmd::status::node::reading::Reading;
 use crate::cmd::status::node::state_dir::StateDir;
 use crate::error::{CliError, FailureKind, Result};
 use crate::output::Output;
 
 const FILE: &str = "damaged-wal.json";
 
-/// The damage to the node's WAL that earlier runs of `status` have recorded.
-pub(super) struct SeenDamage {
-    dir: StateDir,
-    /// The database when its damaged log was seen. `None` if no run has seen any, or if the tables
-    /// were replaced since.
-    damaged: Option<DatabaseVersion>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct DatabaseVersion {
+/// The state of a database's files at one moment. [`FILE`] has this for a damaged log.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct FileState {
     /// The text of RocksDB's file `CURRENT`, which changes with each successful start.
     current: String,
     /// This changes with a repair.
     tables_id: u32,
-    /// This changes with a new database, or one from a backup.
-    identity: Option<String>,
+    identity: Option<Identity>,
     /// The total size of the logs. `None` if it could not be read.
     log_bytes: Option<u64>,
     /// The total size of the manifests, which changes with each flush.
     manifest_bytes: Option<u64>,
 }
 
-impl DatabaseVersion {
-    fn of(node: &Node) -> Option<Self> {
+impl FileState {
+    pub(super) fn of(db: &Path) -> Option<Self> {
         Some(Self {
-            current: fs::read_to_string(node.db.join("CURRENT")).ok()?,
-            tables_id: tables_id(&node.db)?,
-            identity: database_identity(&node.db),
-            log_bytes: total_size(&node.db, |name| name.ends_with(".log")),
-            manifest_bytes: total_size(&node.db, |name| name.starts_with("MANIFEST-")),
+            current: fs::read_to_string(db.join("CURRENT")).ok()?,
+            tables_id: tables_id(db)?,
+            identity: Identity::of(db),
+            log_bytes: total_size(db, |name| name.ends_with(".log")),
+            manifest_bytes: total_size(db, |name| name.starts_with("MANIFEST-")),
         })
     }
 
-    /// Whether someone has truncated or deleted a log between this version and the `later` one.
-    /// RocksDB itself deletes a log only after it has recorded a flush in the manifest.
-    fn has_more_log_bytes_than(&self, later: &Self) -> bool {
-        let (Some(before), Some(after)) = (self.log_bytes, later.log_bytes) else {
-            return false;
+    /// Whether `later` is this database or a copy of it, with the same tables. A backup from before
+    /// this moment does not count.
+    fn continues_in(&self, later: &Self) -> bool {
+        let has_same_origin = match (&self.identity, &later.identity) {
+            (Some(earlier), Some(later)) => earlier.has_origin_of(later),
+            (earlier, later) => earlier == later,
         };
-        let has_flushed = self.manifest_bytes != later.manifest_bytes;
-        before > after && !has_flushed
+        let is_copy = self.identity != later.identity;
+        let is_earlier_backup = is_copy && later.manifest_number() < self.manifest_number();
+        has_same_origin && self.tables_id == later.tables_id && !is_earlier_backup
     }
 
-    fn has_tables_of(&self, node: &Node) -> bool {
-        Self::of(node)
-            .is_some_and(|now| now.tables_id == self.tables_id && now.identity == self.identity)
+    /// RocksDB gives the manifest a higher number at each start.
+    fn manifest_number(&self) -> Option<u64> {
+        let name = self.current.trim_end();
+        name.strip_prefix("MANIFEST-")?.parse().ok()
+    }
+
+    /// Names what has happened between this state and the `later` one that hides a damaged log.
+    fn hiding_change(&self, later: &Self) -> Option<&'static str> {
+        if self.current != later.current {
+            return Some("the node has started");
+        }
+
+        // RocksDB itself deletes a log only after it has recorded a flush in the manifest.
+        let has_flushed = self.manifest_bytes != later.manifest_bytes;
+        if later.log_bytes? < self.log_bytes? && !has_flushed {
+            return Some("a log has been truncated or deleted");
+        }
+        None
     }
 }
 
@@ -85,66 +95,118 @@ fn total_size(db: &Path, wanted: impl Fn(&str) -> bool) -> Option<u64> {
     Some(total)
 }
 
-impl SeenDamage {
-    /// Loads the record of `node`. `state` is the value of `--state`.
-    pub(super) fn load(state: Option<PathBuf>, node: &Node) -> Result<Self> {
-        let dir = StateDir::find_shared_with_timer(state)?;
-        let saved: Option<DatabaseVersion> = dir.load(FILE, &node.key);
-        let damaged = saved.filter(|saved| saved.has_tables_of(node));
-        Ok(Self { dir, damaged })
-    }
+/// A damaged log that an earlier run has seen, and that the files no longer show.
+pub(super) struct HiddenDamage {
+    /// What has hidden the damage.
+    change: &'static str,
+    /// Whether the damage was seen in other files, of which this database is a copy. The copy may
+    /// have been made before the damage.
+    pub(super) is_in_copy: bool,
+    /// The file that remembers the damage.
+    record: PathBuf,
+}
 
-    /// Makes this run read the database if damage is recorded, and reports that damage if the logs
-    /// can no longer show it. Call this before the database is judged.
-    pub(super) fn apply(&self, node: &mut Node) {
-        let (Some(damaged), Some(now)) = (&self.damaged, DatabaseVersion::of(node)) else {
-            return;
-        };
-        node.database.needs_reading = true;
-        if damaged.current != now.current {
-            self.report(LostWrites::BeforeLastStart, node);
-        } else if damaged.has_more_log_bytes_than(&now) {
-            self.report(LostWrites::DamagedLog, node);
-        }
-    }
-
-    /// Saves the damage that this run has found, or forgets damage that has gone. Call this after
-    /// the database has been read, and before it is closed.
-    pub(super) fn update(&self, node: &Node, out: &mut Output) -> Result<()> {
-        self.dir.require_readable()?;
-        let database = &node.database;
-        let is_damaged = matches!(database.lost_writes, Some((LostWrites::DamagedLog, _)));
-        if is_damaged
-            && self.damaged.is_none()
-            && let Some(now) = DatabaseVersion::of(node)
-        {
-            return self.dir.save(FILE, &node.key, &now, out);
-        }
-
-        // Opening fails on a damaged log, so the logs are intact again, and nothing was lost.
-        if self.damaged.is_some() && database.is_open() && database.lost_writes.is_none() {
-            let no_damage = None::<DatabaseVersion>;
-            return self.dir.save(FILE, &node.key, &no_damage, out);
-        }
-        Ok(())
-    }
-
-    fn report(&self, lost_writes: LostWrites, node: &mut Node) {
-        let change = match lost_writes {
-            LostWrites::BeforeLastStart => "the node has started",
-            LostWrites::DamagedLog => "a log has been truncated or deleted",
+impl HiddenDamage {
+    pub(super) fn to_error(&self) -> CliError {
+        let place = if self.is_in_copy {
+            " in the database from which this one was copied"
+        } else {
+            ""
         };
         let message = format!(
             "the node's database may have lost writes: an earlier run found a corrupt or missing \
-             log, and {change} since"
+             log{place}, and {} since",
+            self.change
         );
         let advice = format!(
             "if you know that nothing was lost, for example because an intact log was put \
              back in time, delete {}, which the nodes of this host share; otherwise {}",
-            quoted_path(&self.dir.path.join(FILE)),
-            Procedure::for_lost_writes(lost_writes)
+            quoted_path(&self.record),
+            Procedure::DryRun
         );
-        let error = CliError::new(FailureKind::Database, message).advise(advice);
-        node.database.lost_writes = Some((lost_writes, error));
+        CliError::new(FailureKind::Database, message).advise(advice)
+    }
+}
+
+/// The damage to the node's WAL that earlier runs of `status` have recorded.
+pub(super) struct SeenDamage {
+    dir: StateDir,
+    /// The files when the damaged log was seen. `None` if no run has seen any in these tables.
+    damaged: Option<FileState>,
+    /// Whether `damaged` was recorded for another path, from which the database has moved.
+    has_moved: bool,
+    /// The files after this run's reading. A node that has started during the reading has hidden
+    /// the damage from it, and only a later look at the files shows that start.
+    after_reading: Option<FileState>,
+}
+
+impl SeenDamage {
+    /// Loads the record of `node`, whose database has been read. `state` is the value of `--state`.
+    pub(super) fn load(state: Option<PathBuf>, node: &Node) -> Result<Self> {
+        let dir = StateDir::find_shared_with_timer(state)?;
+        let after_reading = FileState::of(&node.db);
+
+        // An entry of `null` says that the damage has gone, so no other entry is considered then.
+        let own_entry: Option<Option<FileState>> = dir.load(FILE, &node.key);
+        let has_moved = own_entry.is_none();
+        let candidates = match own_entry {
+            Some(entry) => Vec::from_iter(entry),
+            None => dir.load_all(FILE),
+        };
+        let damaged = candidates.into_iter().find(|damaged: &FileState| {
+            let is_recognizable = !has_moved || damaged.identity.is_some();
+            let now = after_reading.as_ref();
+            is_recognizable && now.is_some_and(|now| damaged.continues_in(now))
+        });
+        Ok(Self {
+            dir,
+            damaged,
+            has_moved,
+            after_reading,
+        })
+    }
+
+    pub(super) fn hidden(&self) -> Option<HiddenDamage> {
+        let damaged = self.damaged.as_ref()?;
+        let now = self.after_reading.as_ref()?;
+        Some(HiddenDamage {
+            change: damaged.hiding_change(now)?,
+            is_in_copy: damaged.identity != now.identity,
+            record: self.dir.path.join(FILE),
+        })
+    }
+
+    /// Saves the damage that this run has found, or forgets damage that has gone.
+    ///
+    /// The record is the state `before_reading`. A later state could already include the start that
+    /// hides the damage, and the next run would not notice that start.
+    pub(super) fn save(
+        &self,
+        node: &Node,
+        before_reading: Option<FileState>,
+        out: &mut Output,
+    ) -> Result<()> {
+        self.dir.require_readable()?;
+        let mut save = |entry: Option<&FileState>| self.dir.save(FILE, &node.key, &entry, out);
+
+        let identity = before_reading.as_ref().map(|files| &files.identity);
+        let is_recorded =
+            !self.has_moved && self.damaged.as_ref().map(|damaged| &damaged.identity) == identity;
+        if node.database.has_damaged_log() && before_reading.is_some() && !is_recorded {
+            return save(before_reading.as_ref());
+        }
+
+        let Some(damaged) = &self.damaged else {
+            return Ok(());
+        };
+        // The logs are intact again, and nothing has hidden a loss.
+        if matches!(node.database, Reading::Readable(_)) && self.hidden().is_none() {
+            return save(None);
+        }
+        // The entry of the former path is dropped once that path is gone.
+        if self.has_moved {
+            return save(Some(damaged));
+        }
+        Ok(())
     }
 }

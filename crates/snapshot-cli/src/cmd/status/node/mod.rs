@@ -16,9 +16,11 @@
 //! writes different rows for an epoch that it had before.
 
 pub(super) mod database;
-pub(super) mod replaced;
+pub(super) mod identity;
+pub(super) mod reading;
+mod replaced;
 mod restored;
-pub(super) mod saved_marks;
+pub(super) mod saved_lists;
 pub(super) mod skipped;
 pub(super) mod state_dir;
 
@@ -34,9 +36,10 @@ use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::Epoch;
 use snapshot_trust::ShardCount;
 
-use self::database::LazyDatabase;
+use self::identity::Identity;
+use self::reading::Reading;
 use self::replaced::OriginalRows;
-use self::saved_marks::SavedMarks;
+use self::saved_lists::SavedLists;
 use self::skipped::SkippedFiles;
 use self::state_dir::StateDir;
 use super::args::StatusArgs;
@@ -63,6 +66,10 @@ pub(super) const SAVED_EPOCHS: u32 = 60;
 /// file, earlier releases would mistake it for a snapshot that the node has written.
 const RESTORED_FILE: &str = "restored.json";
 
+/// The value of [`SavedEpoch::had_database`]. Earlier releases skip their checks of the database if
+/// that field has the ID of the node's present run, which this text never is.
+const HAD_DATABASE: &str = "an earlier run";
+
 const SECONDS_PER_DAY: u64 = 86_400;
 
 /// The state file's entry for one of the node's epochs.
@@ -78,12 +85,14 @@ pub(super) struct SavedEpoch {
     /// The last claims of the chain and the reference about this epoch.
     #[serde(default)]
     pub(super) claims: Vec<Claim>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) marks: Option<SavedMarks>,
-    /// Set once the node's database is known to have reached this snapshot. The value is the [ID of
-    /// the node's run](LazyDatabase::run_id) at that time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) reached_in: Option<String>,
+    /// The peers' lists of invalid blobs. Earlier releases saved them under `marks`, together with
+    /// the node's own marks, and cannot read an entry that has only the lists there.
+    #[serde(default, alias = "marks", skip_serializing_if = "Option::is_none")]
+    pub(super) peer_lists: Option<SavedLists>,
+    /// Set once a run has read a database that had reached this snapshot.
+    #[serde(default, rename = "reached_in")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) had_database: Option<String>,
     /// The canonical path of that database. Release 0.7 did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) database: Option<PathBuf>,
@@ -91,24 +100,19 @@ pub(super) struct SavedEpoch {
     /// without a restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     original: Option<OriginalRows>,
-    /// The [identity](replaced::database_identity) of the database when the file was read.
+    /// The identity of the database when the file was read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    identity: Option<String>,
+    identity: Option<Identity>,
 }
 
 impl SavedEpoch {
-    /// Whether `database`, whose path is `db`, is known to have reached this epoch's boundary. A
-    /// database only moves forward while its node keeps running, so a saved result lasts that long.
-    pub(super) fn is_reached_by(&self, database: &LazyDatabase, db: &Path) -> bool {
-        self.reached_in.is_some()
-            && self.reached_in == database.run_id
-            && self.database == db.canonicalize().ok()
-    }
-
     /// Takes the results that are still valid from the `old` entry of the same epoch.
     fn inherit_from(&mut self, old: Self) {
-        // The sources' claims do not depend on the node's file.
+        // These do not depend on the node's file.
         self.claims = old.claims;
+        self.peer_lists = old.peer_lists;
+        self.had_database = old.had_database;
+        self.database = old.database;
 
         // Results about the file stay valid if its bytes are the same. Such a file is read again if
         // a source uses another number of shards, or if its metadata changes, as after `chown`.
@@ -123,13 +127,6 @@ impl SavedEpoch {
             let same_rows = old.record.restored.same_rows;
             self.record.restored.same_rows.extend(same_rows);
         }
-
-        // These results come from the database, so equal bytes in a new file do not confirm them.
-        if old.stamp == self.stamp {
-            self.marks = old.marks;
-            self.reached_in = old.reached_in;
-            self.database = old.database;
-        }
     }
 }
 
@@ -138,7 +135,9 @@ pub(super) struct Node {
     pub(super) state_dir: StateDir,
     /// The path of the node's database, which may not exist.
     pub(super) db: PathBuf,
-    pub(super) database: LazyDatabase,
+    pub(super) database: Reading,
+    /// The database that the newest saved record was read beside, even if that record is dropped.
+    pub(super) earlier_identity: Option<Identity>,
     /// The finished artifacts of the present tables. If an epoch has both a snapshot and a
     /// checkpoint, this has the snapshot.
     pub(super) present: BTreeMap<Epoch, PathBuf>,
@@ -164,8 +163,8 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Lists the artifacts of the present tables, and loads the saved records. Adds the node's
-    /// newest epoch, its age and the last restore to `facts`.
+    /// Lists the artifacts of the present tables, reads the database, and loads the saved records.
+    /// Adds the node's newest epoch, its age and the last restore to `facts`.
     pub(super) fn open(args: &StatusArgs, facts: &mut Facts, out: &mut Output) -> Result<Self> {
         let dir = args.installation.snapshots.clone();
         let db = args.installation.db.clone();
@@ -177,7 +176,10 @@ impl Node {
         if args.snapshot_dir.is_some() {
             skipped = SkippedFiles::in_dir(&dir, !present.is_empty());
         }
-        let mut database = LazyDatabase::new(&db, args.snapshot_dir.is_some());
+
+        // The database is read after the listing, so that a healthy node has reached each artifact.
+        let is_optional = args.snapshot_dir.is_some();
+        let database = Reading::of(&db, is_optional, out)?;
 
         // `--as-watch` imitates the script `blob-snapshot-watch`, which ignores restores.
         let mut restored = None;
@@ -186,7 +188,7 @@ impl Node {
                 Ok(restore) => restored = restore,
                 // This user may not read the database. The listed snapshots are still usable,
                 // because a restore renames the snapshots of the tables that it replaces.
-                Err(_) if database.is_access_denied && !present.is_empty() => {}
+                Err(_) if database.is_access_denied() && !present.is_empty() => {}
                 Err(error) => {
                     return Err(
                         error.advise("run as the node's user, or delete the file if it is corrupt")
@@ -198,19 +200,15 @@ impl Node {
         require_same_network(&present, facts)?;
         present.retain(|epoch, _| facts.is_possible(*epoch));
         select_artifacts_of_present_tables(&mut present, &dir, &db, restored)?;
+        if let Some(position) = database.position() {
+            ignore_checkpoints_ahead_of(|_| Ok(position), &mut present, out)?;
+        }
 
         let canonical = dir.canonicalize().unwrap_or(dir);
         let key = canonical.display().to_string();
         let loaded = state_dir.load_records::<SavedEpoch>(&key);
-
-        // A healthy node's WAL is read once for its newest artifact, and not again in every run.
-        let saved_newest = present
-            .keys()
-            .next_back()
-            .and_then(|epoch| loaded.get(epoch));
-        if !saved_newest.is_some_and(|saved| saved.is_reached_by(&database, &db)) {
-            ignore_checkpoints_ahead_of(|out| database.position(&db, out), &mut present, out)?;
-        }
+        let last_with_database = loaded.values().rfind(|saved| saved.had_database.is_some());
+        let earlier_identity = last_with_database.and_then(|saved| saved.identity.clone());
 
         let newest_written = present.keys().next_back().copied();
         let node_epoch = newest_written.or(restored.map(|restore| restore.epoch));
@@ -224,6 +222,7 @@ impl Node {
                 .chain()?
                 .map(|chain| chain.network.to_string()),
             database,
+            earlier_identity,
             state_dir,
             db,
             present,
@@ -328,6 +327,20 @@ impl Node {
         })
     }
 
+    pub(super) const fn is_restored(&self) -> bool {
+        self.restored.is_some()
+    }
+
+    /// Records for later runs that the newest artifact had a database, which they must then find.
+    pub(super) fn remember_database(&mut self) {
+        if let Some(epoch) = self.newest_epoch()
+            && let Some(saved) = self.saved.get_mut(&epoch)
+        {
+            saved.had_database = Some(HAD_DATABASE.to_owned());
+            saved.database = self.db.canonicalize().ok();
+        }
+    }
+
     fn newest_epoch(&self) -> Option<Epoch> {
         self.present.keys().next_back().copied()
     }
@@ -372,7 +385,7 @@ impl Node {
     /// different rows, and no restore explains that.
     pub(super) fn warn_of_replaced_snapshot(&self, compared: Option<Epoch>, out: &mut Output) {
         let dir = Path::new(&self.key);
-        let can_read_database = has_database(&self.db) && !self.database.is_access_denied;
+        let can_read_database = has_database(&self.db) && !self.database.is_access_denied();
         let epochs: BTreeSet<Epoch> = self.newest_epoch().into_iter().chain(compared).collect();
         for epoch in epochs {
             let saved = self.saved.get(&epoch);
@@ -466,11 +479,11 @@ impl Node {
             network: self.network.clone(),
             restored: self.restored,
             claims: Vec::new(),
-            marks: None,
-            reached_in: None,
+            peer_lists: None,
+            had_database: None,
             database: None,
             original: None,
-            identity: replaced::database_identity(&self.db),
+            identity: Identity::of(&self.db),
         }
     }
 
@@ -486,7 +499,7 @@ impl Node {
             Ok(file) => self.restored_file = file,
             Err(error) if causing_signal(&error).is_some() => return Err(error),
             // This user is not expected to have access to the files of a restore.
-            Err(_) if self.database.is_access_denied => {}
+            Err(_) if self.database.is_access_denied() => {}
             Err(error) => out.warn_once(format!(
                 "only the recorded digests of the restored snapshot are compared: {}",
                 one_line(&error)
@@ -558,7 +571,7 @@ impl Node {
 
         // Marks are compared only for the newest epoch.
         for older in saved.values_mut().rev().skip(1) {
-            older.marks = None;
+            older.peer_lists = None;
         }
         self.state_dir.save_records(&self.key, &saved, out)
     }

@@ -5,7 +5,6 @@
 //! copying a peer's file over the node's. A Walrus node does not load that file. The snapshot then
 //! agrees with the peers, but the tables are as wrong as before.
 
-use std::fs;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -45,15 +44,6 @@ impl OriginalRows {
     }
 }
 
-/// A text that changes when the database `db` is created again or taken from a backup, but not when
-/// its node restarts or its files get another owner.
-pub(crate) fn database_identity(db: &Path) -> Option<String> {
-    let path = db.join("IDENTITY");
-    let created = fs::metadata(&path).ok()?.created().ok();
-    let id = fs::read_to_string(path).ok()?;
-    Some(format!("{} {created:?}", id.trim()))
-}
-
 /// Whether a restore has set aside a snapshot or checkpoint of `epoch` in `dir`, by renaming it.
 pub(super) fn has_renamed_artifact(dir: &Path, epoch: Epoch) -> bool {
     names_in(dir).unwrap_or_default().iter().any(|name| {
@@ -68,7 +58,7 @@ pub(super) fn warning(dir: &Path, epoch: Epoch) -> String {
         "the snapshot of epoch {epoch} in {} has changed since an earlier run, without a restore; \
          copying a file repairs no table, and the verdict is only about the file: if it was \
          copied, put the node's own file back, and repair the node if it differs \
-         (docs/recovery.md, \"Wrong tables\")",
+         (docs/recovery.md, \"Repair a database\")",
         Escaped(dir.display())
     )
 }

@@ -90,6 +90,14 @@ impl StateDir {
         serde_json::from_value(self.entries(name).remove(key)?).ok()
     }
 
+    /// The entries of all nodes in the file `name`, except those that are corrupt or `null`.
+    pub(crate) fn load_all<T: DeserializeOwned>(&self, name: &str) -> Vec<T> {
+        let entries = self.entries(name).into_values();
+        entries
+            .filter_map(|entry| serde_json::from_value(entry).ok())
+            .collect()
+    }
+
     /// Replaces the entry of the node `key` in the file `name`. Other nodes of this host share the
     /// file, and may use a later release, so their entries stay as they are.
     pub(crate) fn save(

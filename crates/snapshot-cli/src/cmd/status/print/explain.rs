@@ -90,10 +90,13 @@ impl Explanation {
             },
         };
 
-        // Any other advice would lead to a start of the node, and the usual repair fails on a
-        // damaged log. An unchecked node already ends with an error that names the procedure.
-        if let Some(lost_writes) = check.facts.lost_writes {
-            let procedure = Procedure::for_lost_writes(lost_writes);
+        // The printed commands would fail on a damaged log, and then start the node. Advice without
+        // a repair would leave lost writes as they are.
+        let has_damaged_log = check.node.database.has_damaged_log();
+        let has_lost_writes = check.facts.has_lost_writes == Some(true);
+        if has_damaged_log || (has_lost_writes && explanation.repair.is_empty()) {
+            let procedure = Procedure::DryRun.with_damaged_log(&check.node.db, has_damaged_log);
+            // An unchecked node already ends with an error that names the procedure.
             let is_named_last = verdict.status == Status::Unchecked;
             explanation = Self {
                 diff: explanation.diff,
@@ -101,6 +104,11 @@ impl Explanation {
                 advice: (!is_named_last).then(|| procedure.to_string()),
                 ..Self::default()
             };
+        }
+
+        if let Some(advice) = explanation.advice.take() {
+            let advice = check.seen_database.with_mount_first(&check.node, advice);
+            explanation.advice = Some(advice);
         }
         explanation
     }

@@ -248,7 +248,7 @@ pub(crate) fn why_unchecked(facts: &Facts, status: Status, reason: &str) -> Opti
         return None;
     }
     // The error about the peers file or the lost writes already gives the cause and the fix.
-    if facts.peers_file.is_refused() || facts.lost_writes.is_some() {
+    if facts.peers_file.is_refused() || facts.has_lost_writes == Some(true) {
         return None;
     }
 

@@ -20,6 +20,8 @@ use crate::output::{ForceArg, Output, OutputPath, require_outside_database, warn
 /// The size in bytes above which a file is not a textfile of `status`.
 const MAX_SIZE: u64 = 64 << 10;
 
+const LOST_WRITES: &str = "blob_snapshot_lost_writes";
+
 const STATUSES: [Status; 5] = [
     Status::Agrees,
     Status::Pending,
@@ -36,6 +38,7 @@ pub(crate) struct Gauges {
     last_certified_epoch: Option<Epoch>,
     is_repaired: bool,
     recoverable: Option<u64>,
+    has_lost_writes: Option<bool>,
 }
 
 struct Gauge {
@@ -57,10 +60,13 @@ impl Gauges {
                 Readiness::Recoverable => Some(1),
                 Readiness::NotRecoverable(_) => Some(0),
             },
+            has_lost_writes: facts.has_lost_writes,
         }
     }
 
-    fn all(&self) -> [Gauge; 6] {
+    /// `had_lost_writes` is the previous run's result, which stands while this run has none.
+    fn all(&self, had_lost_writes: bool) -> [Gauge; 7] {
+        let has_lost_writes = self.has_lost_writes.or(had_lost_writes.then_some(true));
         let number = |epoch: Option<Epoch>| epoch.map(|epoch| u64::from(epoch.0));
         let now = UNIX_EPOCH.elapsed().ok().map(|time| time.as_secs());
         [
@@ -94,6 +100,11 @@ impl Gauges {
                 help: "1 if a lost disk could be recovered from the peers.",
                 value: self.recoverable,
             },
+            Gauge {
+                name: LOST_WRITES,
+                help: "1 if the database has lost writes, or will at the node's next start.",
+                value: has_lost_writes.map(u64::from),
+            },
         ]
     }
 }
@@ -102,22 +113,26 @@ pub(crate) struct Textfile {
     path: PathBuf,
     /// The label that tells the nodes of one host apart.
     node_label: Option<String>,
+    /// Whether the previous run has reported lost writes.
+    had_lost_writes: bool,
 }
 
 impl Textfile {
     /// Opens the textfile, and sets its verdict to `unchecked`, so that an earlier success does not
     /// outlast a run that fails or is killed.
     ///
-    /// The verdicts `differs` and `behind` stay. Otherwise each run would briefly resolve their
-    /// alerts.
+    /// The verdicts `differs` and `behind` stay, and so do lost writes. Otherwise each run would
+    /// briefly resolve their alerts.
     pub(crate) fn open(path: &Path, node: Option<&str>, out: &mut Output) -> Result<Self> {
         require_outside_database(path, "--textfile")?;
-        let file = Self {
+        let mut file = Self {
             path: path.to_owned(),
             node_label: node.map(|name| format!("node=\"{}\"", escape_label(name))),
+            had_lost_writes: false,
         };
 
         let old_text = read_if_small(path);
+        file.had_lost_writes = old_text.contains(&format!("\n{LOST_WRITES}{} 1\n", file.labels()));
         let had_status = |status| old_text.contains(&format!("{} 1\n", file.status_series(status)));
         let is_alerting = had_status(Status::Differs) || had_status(Status::Behind);
         // A stream or a device must get only the final verdict.
@@ -178,17 +193,22 @@ impl Textfile {
             text += &format!("{} {value}\n", self.status_series(status));
         }
 
-        let labels = match &self.node_label {
-            Some(label) => format!("{{{label}}}"),
-            None => String::new(),
-        };
-        for Gauge { name, help, value } in gauges.all() {
+        let labels = self.labels();
+        for Gauge { name, help, value } in gauges.all(self.had_lost_writes) {
             if let Some(value) = value {
                 text += &heading(name, help);
                 text += &format!("{name}{labels} {value}\n");
             }
         }
         text
+    }
+
+    /// The labels of the gauges, in braces.
+    fn labels(&self) -> String {
+        match &self.node_label {
+            Some(label) => format!("{{{label}}}"),
+            None => String::new(),
+        }
     }
 
     fn status_series(&self, status: Status) -> String {

@@ -1,0 +1,196 @@
+//! Reads the node's database into one value, which nothing changes afterwards.
+//!
+//! Every run of `status` makes the same reading, whatever its state, its sources and the format
+//! version: one pass over the WAL, and one scan of `aggregate_blob_info`. That table has the marks
+//! of invalid blobs, and its rows can show that writes were lost.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::path::Path;
+
+use snapshot_file::filesystem::is_io_failure;
+use snapshot_format::InvalidBlob;
+
+use crate::advice::storage_dir::{has_database, is_rocksdb_file, names_in};
+use crate::error::{CliError, Result};
+use crate::input::Position;
+use crate::output::Output;
+
+/// What this run has found in the node's database.
+#[cfg_attr(
+    not(feature = "database"),
+    expect(dead_code, reason = "this build opens no database")
+)]
+pub(crate) enum Reading {
+    /// The directory has no database.
+    Absent,
+    /// This user may not read the database, and has asked only about the snapshots.
+    AccessDenied,
+    /// This build of the program has no RocksDB.
+    #[cfg_attr(
+        feature = "database",
+        expect(dead_code, reason = "this build has RocksDB")
+    )]
+    NotBuilt,
+    /// A file or a row is damaged, or writes are lost.
+    Damaged(CliError),
+    /// The database cannot be read, but the cause shows no damage.
+    Failed(CliError),
+    Readable(Tables),
+}
+
+/// The facts in the tables of a readable database, all from the same moment.
+pub(crate) struct Tables {
+    pub(crate) position: Position,
+    /// Describes a storage pool that was extended but has no row, which makes the node panic.
+    pub(crate) unknown_pool: Option<String>,
+    pub(crate) marks: Marks,
+}
+
+/// The result of the scan of `aggregate_blob_info`.
+#[cfg_attr(
+    not(feature = "database"),
+    expect(dead_code, reason = "this build scans no table")
+)]
+pub(crate) enum Marks {
+    /// The marks of all epochs, ordered by blob ID.
+    Read(Vec<InvalidBlob>),
+    /// The table needs a newer version of this program. That is no fault of the node.
+    Unsupported(CliError),
+    /// A row makes no sense to this program, although its checksum is right.
+    Unreadable(CliError),
+}
+
+impl Reading {
+    /// Reads the database in `db`. `is_optional` says that the user has asked only about the
+    /// snapshots, with `--snapshot-dir`. Fails only if a signal interrupts the reading.
+    pub(crate) fn of(db: &Path, is_optional: bool, out: &mut Output) -> Result<Self> {
+        if is_optional && has_database(db) && lacks_read_access(db) {
+            return Ok(Self::AccessDenied);
+        }
+        if fs::metadata(db.join("CURRENT")).is_err_and(|error| !is_io_failure(&error)) {
+            return Ok(Self::Absent);
+        }
+
+        #[cfg(feature = "database")]
+        return with_rocksdb::read(db, out);
+        #[cfg(not(feature = "database"))]
+        {
+            let _ = out;
+            Ok(Self::NotBuilt)
+        }
+    }
+
+    pub(crate) const fn is_access_denied(&self) -> bool {
+        matches!(self, Self::AccessDenied)
+    }
+
+    pub(crate) const fn position(&self) -> Option<Position> {
+        match self {
+            Self::Readable(tables) => Some(tables.position),
+            _ => None,
+        }
+    }
+
+    /// Whether a log of the WAL is corrupt or missing.
+    pub(crate) fn has_damaged_log(&self) -> bool {
+        matches!(self, Self::Damaged(error) if error.has_damaged_log())
+    }
+}
+
+/// Whether this user lacks the permission to list `db`, or to read one of RocksDB's files there.
+fn lacks_read_access(db: &Path) -> bool {
+    let is_denied = |path: &Path| {
+        File::open(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+    };
+    let is_needed = |name: &str| is_rocksdb_file(name) || name == "LOCK" || name.ends_with(".log");
+    let names = names_in(db).unwrap_or_default();
+    let mut needed = names.iter().filter(|name| is_needed(name));
+    is_denied(db) || needed.any(|name| is_denied(&db.join(name)))
+}
+
+#[cfg(feature = "database")]
+mod with_rocksdb {
+    use std::path::Path;
+
+    use node_tables::merge::MergeError;
+    use snapshot_format::ValueError;
+    use snapshot_store::{InvalidBlobsScanError, ScanError};
+
+    use super::{Marks, Reading, Tables};
+    use crate::error::{CliError, Result};
+    use crate::input::{NodeDatabase, node_marks};
+    use crate::interrupt::causing_signal;
+    use crate::output::Output;
+
+    pub(super) fn read(db: &Path, out: &mut Output) -> Result<Reading> {
+        let tables = match read_tables(db, out) {
+            Err(error) if causing_signal(&error).is_some() => return Err(error),
+            // Lost writes come before any other damage, because a start would hide them.
+            Err(error) if error.shows_lost_writes() => return Ok(Reading::Damaged(error)),
+            tables => tables,
+        };
+
+        // These checks also cover the column families that were not opened. If a missing file has
+        // kept the database from opening, they explain that better.
+        let complete =
+            NodeDatabase::require_files(db, out).and_then(|()| NodeDatabase::require_tables(db));
+        if let Err(error) = complete {
+            return Ok(Reading::Damaged(error));
+        }
+
+        Ok(match tables {
+            Ok(tables) => Reading::Readable(tables),
+            Err(error) if error.is_checksum_mismatch() => Reading::Damaged(error),
+            Err(error) => Reading::Failed(error),
+        })
+    }
+
+    fn read_tables(db: &Path, out: &mut Output) -> Result<Tables> {
+        let database = NodeDatabase::open_intact(db, out)?.require_intact_status()?;
+        let marks = match node_marks::read_all(&database, out) {
+            Ok(list) => Marks::Read(list.blobs().to_vec()),
+            Err(error) if causing_signal(&error).is_some() => return Err(error),
+            // The node still reports itself as `Active`, but fails the requests for such rows.
+            Err(error) if error.shows_lost_writes() || is_read_error(&error) => return Err(error),
+            Err(error) if needs_newer_program(&error) => Marks::Unsupported(error),
+            Err(error) => Marks::Unreadable(error),
+        };
+        Ok(Tables {
+            position: database.position,
+            unknown_pool: database.unknown_pool()?,
+            marks,
+        })
+    }
+
+    /// Whether RocksDB has failed to read a block. The node's own changes cannot be the cause,
+    /// because all files were opened before the scan.
+    fn is_read_error(error: &CliError) -> bool {
+        matches!(
+            error.cause(),
+            Some(InvalidBlobsScanError::Scan {
+                source: ScanError::RocksDb { .. },
+                ..
+            })
+        )
+    }
+
+    /// Whether the scan has met a variant, an operand or a compression method that is unknown.
+    fn needs_newer_program(error: &CliError) -> bool {
+        let value_error = match error.cause() {
+            Some(InvalidBlobsScanError::Row { source, .. }) => source.as_ref(),
+            Some(InvalidBlobsScanError::Scan { source, .. }) => match source {
+                ScanError::Compression { .. } => return true,
+                ScanError::Merge { failure, .. } => match &failure.cause {
+                    MergeError::StoredValue { source } | MergeError::Operand { source, .. } => {
+                        Some(source)
+                    }
+                    _ => None,
+                },
+                _ => None,
+            },
+            _ => None,
+        };
+        matches!(value_error, Some(ValueError::UnknownVariant { .. }))
+    }
+}

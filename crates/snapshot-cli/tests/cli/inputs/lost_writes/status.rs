@@ -1,0 +1,238 @@
+//! `status` makes the same checks of the database in every run, and remembers what a later run
+//! could not find.
+
+use std::fs;
+
+use node_tables::merge::ChangeType;
+use snapshot_store::Db;
+use snapshot_store::rocksdb::Env;
+use snapshot_store::rocksdb::backup::{BackupEngine, BackupEngineOptions};
+
+use super::{
+    AGGREGATE, DO_NOT_START, DRY_RUN, IF_ABSENT, PUBLISH, REPAIR, STATUS, assert_quiet_success,
+    corrupt_log, delete_log, lose_registration, merge, newest_log, operand, printed, stopped_node,
+};
+use crate::support::real_node::{Host, SNAPSHOT};
+
+const KEEP_RUNNING: &str = "keep the node running";
+const MOUNT_FIRST: &str = "first check that the node's disk is mounted";
+
+/// Stopped nodes in both format versions, with and without peers, and their `status` commands.
+fn each_set_up() -> Vec<(Host, String)> {
+    let mut set_ups = Vec::new();
+    for version in [1, 2] {
+        for source in ["--peer peer", "--reference reference"] {
+            let host = Host::new(version);
+            host.unpack("healthy", "db");
+            host.copy_snapshot_to(SNAPSHOT);
+            set_ups.push((host, format!("{STATUS} {source}")));
+        }
+    }
+    set_ups
+}
+
+/// Opens the database as a running node, and adds writes to its newest log.
+fn start_and_write(host: &Host) -> Db {
+    let node = host.open("db");
+    for key in ["a", "b", "c"] {
+        node.put(key, [8; 200]).expect("written");
+    }
+    node
+}
+
+#[track_caller]
+fn assert_writes_survive_a_restart(host: &Host) {
+    let node = host.open("db");
+    assert_eq!(node.get("c").expect("read"), Some(vec![8; 200]));
+    drop(node);
+    assert_quiet_success(host, STATUS);
+}
+
+/// Runs `status`, and returns its metric of lost writes.
+fn lost_writes_metric(host: &Host) -> Option<String> {
+    host.run(&format!("{STATUS} --textfile node.prom"));
+    let metrics = fs::read_to_string(host.path("node.prom")).expect("a textfile");
+    let mut lines = metrics.lines();
+    let value = lines.find_map(|line| line.strip_prefix("blob_snapshot_lost_writes "));
+    value.map(str::to_owned)
+}
+
+/// Replaces the database with a copy, as after a change of the disk.
+fn move_to_new_disk(host: &Host) {
+    fs::rename(host.path("db"), host.path("old-disk")).expect("moved");
+    fs::create_dir(host.path("db")).expect("created");
+    let snapshots = ["old-disk", "db"].map(|db| host.path(db).join("blob_info_snapshots"));
+    fs::rename(&snapshots[0], host.path("snapshots")).expect("moved");
+    host.copy_database("old-disk", "db");
+    fs::rename(host.path("snapshots"), &snapshots[1]).expect("moved");
+}
+
+#[test]
+fn status_finds_new_damage_in_a_later_run_with_any_source_and_version() {
+    for (host, status) in each_set_up() {
+        let node = start_and_write(&host);
+        assert_quiet_success(&host, &status);
+
+        let aggregate = node.cf_handle(AGGREGATE).expect("a column family");
+        let certification = operand(AGGREGATE, ChangeType::Certify);
+        node.merge_cf(aggregate, [9; 32], certification)
+            .expect("written");
+        host.run(&status).refused(3, &["lost writes", DRY_RUN]);
+    }
+}
+
+#[test]
+fn status_does_not_warn_of_a_newer_operand_unless_it_compares_marks() {
+    for (host, status) in each_set_up() {
+        merge(&host, AGGREGATE, &[vec![7, 1]]);
+        let stderr = host.run(&status).exits(0).stderr;
+        let compares_marks = host.version == 1 && status.contains("--peer");
+        assert_eq!(stderr.contains("warning"), compares_marks, "{stderr}");
+    }
+}
+
+#[test]
+fn status_tells_a_running_node_to_flush_and_then_passes() {
+    for damage in [corrupt_log, delete_log] {
+        let host = stopped_node();
+        let node = start_and_write(&host);
+        assert_quiet_success(&host, STATUS);
+        damage(&host);
+
+        host.run(STATUS).exits(3);
+        for line in [STATUS, PUBLISH, IF_ABSENT] {
+            let text = printed(&host.run(line));
+            let keep = text.find(KEEP_RUNNING).expect(&text);
+            let stop = text.find("stop the node").expect(&text);
+            assert!(keep < stop, "{line}: {text}");
+        }
+
+        // This is the call that Walrus's `local-admin checkpoint create` makes.
+        let options = BackupEngineOptions::new(host.path("backup")).expect("options");
+        let environment = Env::new().expect("an environment");
+        let mut engine = BackupEngine::open(&options, &environment).expect("opened");
+        let flush_first = true;
+        engine
+            .create_new_backup_flush(&node, flush_first)
+            .expect("a backup");
+        assert_quiet_success(&host, STATUS);
+
+        drop(node);
+        assert_writes_survive_a_restart(&host);
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn status_passes_once_a_deleted_log_is_copied_from_the_running_node() {
+    let host = stopped_node();
+    let node = start_and_write(&host);
+    let log = newest_log(&host);
+    delete_log(&host);
+    host.run(STATUS).refused(3, &["/proc/PID/fd"]);
+
+    let deleted = std::path::PathBuf::from(format!("{} (deleted)", log.display()));
+    let descriptors = fs::read_dir("/proc/self/fd").expect("listed").flatten();
+    let mut links = descriptors.map(|entry| entry.path());
+    let open = links.find(|link| fs::read_link(link).is_ok_and(|target| target == deleted));
+    fs::copy(open.expect("the node has the log open"), log).expect("copied");
+    assert_quiet_success(&host, STATUS);
+
+    drop(node);
+    assert_writes_survive_a_restart(&host);
+}
+
+#[test]
+fn status_remembers_a_damaged_log_in_a_copy_of_the_database_until_a_repair() {
+    let host = stopped_node();
+    let identity = fs::metadata(host.path("db/IDENTITY")).expect("a file");
+    if identity.created().is_err() {
+        return test_support::skip("this file system records no creation times");
+    }
+    corrupt_log(&host);
+    host.run(STATUS).exits(3);
+    drop(host.open("db"));
+
+    move_to_new_disk(&host);
+    for _ in 0..2 {
+        let stderr = host.run(STATUS).exits(0).stderr;
+        assert!(stderr.contains("may have lost writes"), "{stderr}");
+    }
+    host.run(REPAIR).exits(0);
+    assert_quiet_success(&host, STATUS);
+}
+
+#[test]
+fn status_remembers_a_damaged_log_after_the_storage_path_has_changed() {
+    let host = stopped_node();
+    corrupt_log(&host);
+    host.run(STATUS).exits(3);
+    drop(host.open("db"));
+
+    fs::rename(host.path("db"), host.path("moved")).expect("moved");
+    let config = format!("storage_path: {}moved\n", host.prefix());
+    fs::write(host.path("node.yaml"), config).expect("written");
+    for _ in 0..2 {
+        host.run(STATUS).refused(3, &["has started since"]);
+    }
+}
+
+#[test]
+fn status_forgets_a_damaged_log_if_an_earlier_backup_is_put_back() {
+    let host = stopped_node();
+    fs::remove_dir_all(host.path("db/blob_info_snapshots")).expect("removed");
+    host.copy_database("db", "backup");
+    host.copy_snapshot_to(SNAPSHOT);
+    drop(start_and_write(&host));
+    corrupt_log(&host);
+    host.run(STATUS).refused(3, &[DO_NOT_START]);
+
+    fs::remove_dir_all(host.path("db")).expect("removed");
+    host.copy_database("backup", "db");
+    host.copy_snapshot_to(SNAPSHOT);
+    assert_quiet_success(&host, STATUS);
+}
+
+#[test]
+fn status_exports_lost_writes_whatever_the_verdict() {
+    let host = stopped_node();
+    assert_eq!(lost_writes_metric(&host).as_deref(), Some("0"));
+    lose_registration(&host, AGGREGATE);
+    assert_eq!(lost_writes_metric(&host).as_deref(), Some("1"));
+
+    // The node is now behind.
+    fs::remove_file(host.path(SNAPSHOT)).expect("removed");
+    assert_eq!(lost_writes_metric(&host).as_deref(), Some("1"));
+
+    // A run that does not reach the database must not resolve the alert.
+    fs::rename(host.path("node.yaml"), host.path("saved")).expect("moved");
+    assert_eq!(lost_writes_metric(&host).as_deref(), Some("1"));
+    fs::rename(host.path("saved"), host.path("node.yaml")).expect("moved");
+
+    host.run(REPAIR).exits(0);
+    assert_eq!(lost_writes_metric(&host).as_deref(), Some("0"));
+}
+
+#[test]
+fn status_suspects_the_mount_in_every_run_if_an_empty_database_has_replaced_another() {
+    let host = stopped_node();
+    assert_quiet_success(&host, STATUS);
+    fs::rename(host.path("db"), host.path("disk")).expect("moved");
+    fs::create_dir_all(host.path("db/blob_info_snapshots")).expect("created");
+    drop(host.open("db"));
+
+    for _ in 0..2 {
+        let text = host.run(STATUS).exits(1).text();
+        let advice = text.lines().last().expect("a line");
+        assert!(advice.starts_with(MOUNT_FIRST), "{text}");
+    }
+
+    // Only an earlier run can know of the other database.
+    let new_state = STATUS.replace("state state", "state new");
+    let text = printed(&host.run(&new_state).exits(1));
+    assert!(!text.contains(MOUNT_FIRST), "{text}");
+
+    fs::remove_dir_all(host.path("db")).expect("removed");
+    fs::rename(host.path("disk"), host.path("db")).expect("moved");
+    assert_quiet_success(&host, STATUS);
+}
