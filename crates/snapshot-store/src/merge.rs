@@ -49,20 +49,11 @@ pub(crate) fn register_any(
     );
 }
 
-/// The value that [`register_for_keys`] gives a row whose operands suggest lost writes. No row type
-/// can decode this value.
-pub(crate) const ROW_AFTER_LOST_WRITES: &[u8] = &[0xff];
-
-/// Like [`register`], but a row that cannot be merged does not fail the read. Its value is
-/// [`ROW_AFTER_LOST_WRITES`] if the failure suggests lost writes, and empty for any other failure.
-/// This is for readers that need the keys of all rows.
+/// Like [`register`], but a row that cannot be merged does not fail the read. Its value is empty,
+/// which no row type can decode. This is for readers that need the keys of all rows.
 pub(crate) fn register_for_keys(options: &mut Options, column_family: AnyFamily) {
     let merge = move |existing: Option<&[u8]>, operands: &MergeOperands| {
-        Ok(match column_family.merge(existing, operands) {
-            Ok(row) => row,
-            Err(error) if error.suggests_lost_writes() => ROW_AFTER_LOST_WRITES.to_vec(),
-            Err(_) => Vec::new(),
-        })
+        Ok(column_family.merge(existing, operands).unwrap_or_default())
     };
     set_operator(options, column_family, MergeFailures::new(), merge);
 }

@@ -25,7 +25,7 @@ use super::report::{Action, READING, RestoreReport};
 use super::source::{AnomalyCounts, Source};
 use super::tables::{Built, Tables, Work};
 use super::target_lock::TargetLock;
-use super::verified::{Run, Verified};
+use super::verified::{Purpose, Run, Verified};
 use super::workdir::staging::{OLD, Staging};
 use super::workdir::{legacy, old_database};
 
@@ -136,14 +136,6 @@ impl Destination {
     #[must_use]
     pub fn has_damaged_log(&self) -> bool {
         self.0.target.wal.has_damaged_log()
-    }
-
-    /// Whether a row of the database cannot be merged because an earlier write is missing.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn rows_show_lost_writes(&self) -> bool {
-        let previous = self.0.target.previous.as_ref();
-        previous.is_some_and(|previous| previous.rows_show_lost_writes)
     }
 
     /// Calls [`Self::require_clear`] and returns the target's lock, so that the caller can write
@@ -288,10 +280,17 @@ impl Plan {
     /// Reads and verifies the snapshot, and writes nothing. This shows what a restore would do.
     /// `progress` advances in bytes of the snapshot's files.
     ///
+    /// The target's blob metadata is not read. So the planned action can be [`Action::Nothing`]
+    /// although a repair would replace the tables, to correct a flag `is_metadata_stored`.
+    ///
     /// # Errors
     ///
     /// If the snapshot cannot be read, or is damaged.
     pub fn verify(self, progress: &Progress) -> Result<Verified, RestoreError> {
+        self.verify_for(Purpose::DryRun, progress)
+    }
+
+    fn verify_for(self, purpose: Purpose, progress: &Progress) -> Result<Verified, RestoreError> {
         let Self { source, mut run } = self;
         let epoch = source.header().epoch();
         let length = source.length().unwrap_or_default();
@@ -309,7 +308,7 @@ impl Plan {
         // The disk space was estimated from `length`, which is too low for a compressed file or a
         // stream.
         run.preflight.correct_space(length, snapshot.size);
-        run.decide(snapshot, counts, progress)
+        run.decide(purpose, snapshot, counts, progress)
     }
 
     /// Reads and verifies the snapshot, and writes its three tables as SST files into a working
@@ -331,7 +330,7 @@ impl Plan {
         if !self.run.preflight.work_findings.is_empty() {
             // An obstacle prevents writing tables, which is an error unless the target has these
             // tables already.
-            let mut verified = self.verify(progress)?;
+            let mut verified = self.verify_for(Purpose::Restore, progress)?;
             verified.require_clear()?;
             return Ok(Tables {
                 verified,
@@ -349,7 +348,7 @@ impl Plan {
         let (snapshot, written) =
             writer::write_tables(source, scope, target, &staging.path, progress)?;
 
-        let mut verified = run.decide(snapshot, written.counts, progress)?;
+        let mut verified = run.decide(Purpose::Restore, snapshot, written.counts, progress)?;
         verified.require_clear()?;
         let work = match verified.preflight().action {
             Action::Nothing => Work::Unneeded,

@@ -36,11 +36,19 @@ pub(super) struct Run {
     pub(super) preflight: Preflight,
 }
 
+/// Why a snapshot is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    DryRun,
+    Restore,
+}
+
 impl Run {
     /// Decides whether tables must be written, and completes the findings and warnings. `snapshot`
     /// has been read to its end.
     pub(super) fn decide(
         mut self,
+        purpose: Purpose,
         snapshot: Versioned<SnapshotSummary>,
         counts: AnomalyCounts,
         progress: &Progress,
@@ -53,12 +61,10 @@ impl Run {
         let marks = MarkSource::of(&snapshot, invalid_blobs, self.replaces_marks);
         let previous = target.previous.as_ref();
 
-        // Only a repair corrects the flags `is_metadata_stored`.
-        let to_repair = if target.options.replace_tables {
-            previous
-        } else {
-            None
-        };
+        // Only a repair corrects the flags `is_metadata_stored`. Its dry run does not compare them,
+        // because reading the metadata can take minutes.
+        let corrects_flags = target.options.replace_tables && purpose == Purpose::Restore;
+        let to_repair = previous.filter(|_| corrects_flags);
         let warnings = &mut preflight.warnings;
 
         // A repeated restore finds the right rows, marks, header and flags in the target. It writes

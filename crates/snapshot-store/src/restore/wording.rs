@@ -125,8 +125,7 @@ impl RestoreWarning {
 /// Describes the consequence of an unreadable column family in the previous database.
 fn effect_of_unread(family: &str) -> &'static str {
     if family == ColumnFamily::AggregateBlobInfo.name() {
-        "marks of invalid blobs in the unread rows are lost unless the snapshot or a list has \
-         them, and the node's blobs are listed from the metadata column family instead"
+        "marks of invalid blobs in the unread rows are lost unless the snapshot or a list has them"
     } else if family == "metadata" {
         "a repair does not replace it, so the node fails to read the damaged rows, and may not \
          delete the data of some expired blobs; the blobs of those rows keep their flag \

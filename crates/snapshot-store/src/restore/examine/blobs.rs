@@ -6,11 +6,10 @@
 use std::io;
 
 use node_tables::{BlobInfo, BlobInfoV2, ColumnFamily};
-use rocksdb::{DBRawIteratorWithThreadMode, ReadOptions};
+use rocksdb::ReadOptions;
 use snapshot_file::Progress;
 use snapshot_format::BlobId;
 
-use crate::merge::ROW_AFTER_LOST_WRITES;
 use crate::objects::BlobFacts;
 use crate::restore::report::{READING_METADATA, RestoreWarning};
 use crate::restore::state::METADATA;
@@ -101,44 +100,6 @@ impl BlobReader<'_> {
         Ok(scanned)
     }
 
-    /// Looks for rows of the table `family` whose merge operands suggest lost writes, and returns a
-    /// warning about them. Fails only if `progress` is cancelled.
-    pub(super) fn find_lost_writes(
-        &self,
-        family: &'static str,
-        progress: &Progress,
-    ) -> io::Result<Option<RestoreWarning>> {
-        let Some(mut rows) = self.rows_of(family) else {
-            return Ok(None);
-        };
-
-        // Other faults of the table do not matter, because the restore replaces it.
-        let mut scanned = Scanned::default();
-        while let Some(value) = rows.value() {
-            progress.check()?;
-            scanned.rows += 1;
-            scanned.rows_after_lost_writes += u64::from(value == ROW_AFTER_LOST_WRITES);
-            rows.next();
-        }
-
-        if !scanned.shows_lost_writes() {
-            return Ok(None);
-        }
-        let cause = scanned.describe_failure();
-        Ok(Some(RestoreWarning::Unread { family, cause }))
-    }
-
-    /// An iterator at the first row of `family`. `None` if the column family is not open.
-    fn rows_of(&self, family: &str) -> Option<DBRawIteratorWithThreadMode<'_, Db>> {
-        let handle = self.db.cf_handle(family)?;
-        // Each block is read only once, so caching is useless.
-        let mut options = ReadOptions::default();
-        options.fill_cache(false);
-        let mut rows = self.db.raw_iterator_cf_opt(handle, options);
-        rows.seek_to_first();
-        Some(rows)
-    }
-
     fn scan_once(
         &self,
         family: &str,
@@ -146,7 +107,7 @@ impl BlobReader<'_> {
         on_blob: &mut impl FnMut(&BlobId, BlobFacts) -> io::Result<()>,
     ) -> io::Result<Scanned> {
         let mut scanned = Scanned::default();
-        let Some(mut rows) = self.rows_of(family) else {
+        let Some(handle) = self.db.cf_handle(family) else {
             return Ok(scanned);
         };
         // Only the metadata takes long enough to be shown as a separate stage of the progress.
@@ -155,6 +116,11 @@ impl BlobReader<'_> {
             progress.enter(READING_METADATA, self.metadata_bytes);
         }
 
+        // Each block is read only once, so caching is useless.
+        let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        let mut rows = self.db.raw_iterator_cf_opt(handle, options);
+        rows.seek_to_first();
         while let Some((key, value)) = rows.item() {
             scanned.rows += 1;
             if shows_progress {
@@ -163,11 +129,7 @@ impl BlobReader<'_> {
             // Every key that a node writes here is a blob ID.
             if let Ok(key) = key.try_into() {
                 let known = decode_facts(family, value);
-                match known {
-                    Some(_) => {}
-                    None if value == ROW_AFTER_LOST_WRITES => scanned.rows_after_lost_writes += 1,
-                    None => scanned.unreadable_rows += 1,
-                }
+                scanned.unreadable_rows += u64::from(known.is_none());
                 // Even a blob with an unreadable row gets a row in the new table, so that the node
                 // eventually deletes its data.
                 on_blob(&BlobId::new(key), known.unwrap_or_default())?;
@@ -182,10 +144,8 @@ impl BlobReader<'_> {
 /// The result of scanning a column family.
 #[derive(Default)]
 pub(super) struct Scanned {
-    pub(super) rows: u64,
-    /// The rows whose merge operands suggest lost writes.
-    rows_after_lost_writes: u64,
-    /// The other rows whose value or merge operands this release cannot read.
+    rows: u64,
+    /// The rows that this release cannot merge or decode.
     unreadable_rows: u64,
     /// The error that ended the scan early.
     error: Option<rocksdb::Error>,
@@ -193,11 +153,7 @@ pub(super) struct Scanned {
 
 impl Scanned {
     pub(super) const fn is_complete(&self) -> bool {
-        !self.shows_lost_writes() && self.unreadable_rows == 0 && self.error.is_none()
-    }
-
-    pub(super) const fn shows_lost_writes(&self) -> bool {
-        self.rows_after_lost_writes > 0
+        self.unreadable_rows == 0 && self.error.is_none()
     }
 
     /// Says why the scan is incomplete.
@@ -207,17 +163,10 @@ impl Scanned {
             causes.push(error.to_string());
         }
 
-        if self.shows_lost_writes() {
-            causes.push(format!(
-                "{} of {} rows cannot be merged: an earlier write is missing, as with incomplete \
-                 history, or after a damaged WAL; see docs/recovery.md, \"A damaged WAL\"",
-                self.rows_after_lost_writes, self.rows
-            ));
-        }
         if self.unreadable_rows > 0 {
             causes.push(format!(
-                "{} of {} rows cannot be decoded: they are corrupt, or newer software wrote them, \
-                 so check for a newer version of this program",
+                "{} of {} rows cannot be merged or decoded: an earlier write is missing, they are \
+                 corrupt, or they need a newer version of this program",
                 self.unreadable_rows, self.rows
             ));
         }

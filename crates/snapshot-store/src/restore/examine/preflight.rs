@@ -89,7 +89,7 @@ impl Preflight {
         self.wal_time
     }
 
-    /// The size of the target's blob metadata in bytes if the restore has to read it, and else 0.
+    /// The size of the target's blob metadata in bytes. A repair reads all of it.
     #[doc(hidden)]
     #[must_use]
     pub const fn metadata_bytes(&self) -> u64 {

@@ -2,8 +2,9 @@
 //!
 //! The restore needs facts from it that the snapshot lacks: the node's state (its status, event
 //! cursor and progress of garbage collection), its marks, and which blobs have their metadata
-//! stored. Normally, the flag `is_metadata_stored` in `aggregate_blob_info` gives that last fact.
-//! If the flags are unreliable, the large column family `metadata` is scanned.
+//! stored. That last fact comes from a scan of the large column family `metadata`. The flag
+//! `is_metadata_stored` in `aggregate_blob_info` is cheaper to read, but lost writes can make it
+//! wrong without leaving any other trace.
 //!
 //! The old database may be corrupt, which can be the reason for the restore. A table or a row that
 //! cannot be read is left out with a warning. Opening the tables and scanning the blobs are
@@ -21,9 +22,9 @@ use node_tables::{
 use rocksdb::{DBRecoveryMode, IteratorMode};
 use rocksdb_logs::{Family, Keep, Manifest};
 use snapshot_file::{Progress, RestoreRecord, with_causes};
-use snapshot_format::{BlobId, Epoch, InvalidBlob, Table};
+use snapshot_format::{BlobId, Epoch, InvalidBlob};
 
-use super::blobs::{AGGREGATE, BlobReader, Scanned};
+use super::blobs::{AGGREGATE, BlobReader};
 use super::preflight::Preflight;
 use super::target_wal::TargetWal;
 use crate::database::node_state::{next_index, open_families, started_epoch};
@@ -68,14 +69,8 @@ pub(in crate::restore) struct Previous {
     /// if a restore by an early version was interrupted, or if the event cursor may have passed
     /// events whose writes the WAL has lost.
     is_aggregate_incomplete: bool,
-    is_aggregate_empty: bool,
-    /// Whether a row cannot be merged because writes were lost. After a node has started on a
-    /// damaged WAL, such rows are the only evidence of that loss.
-    pub(in crate::restore) rows_show_lost_writes: bool,
     /// The size of the files of `metadata` in bytes.
     metadata_bytes: u64,
-    /// Whether lost writes may have left flags `is_metadata_stored` that contradict `metadata`.
-    may_have_wrong_flags: bool,
     /// The unreadable column families, out of the two that hold the node's status and its progress
     /// of garbage collection. A column family that does not exist is not listed.
     unreadable_state: Vec<&'static str>,
@@ -128,10 +123,7 @@ impl Previous {
             family_names: names.collect(),
             marks: Vec::new(),
             is_aggregate_incomplete,
-            is_aggregate_empty: false,
-            rows_show_lost_writes: false,
             metadata_bytes,
-            may_have_wrong_flags: wal.may_have_wrong_flags(),
             unreadable_state,
             restored: last_restore(path).unwrap_or_default(),
             lacks_marks: lacks_marks(path),
@@ -140,19 +132,12 @@ impl Previous {
         previous.check_state(warnings);
         previous
             .read_marks(warnings, progress)
-            .and_then(|()| previous.find_lost_writes(warnings, progress))
             .map_err(database::unreadable(path))?;
 
-        // `has_accepted_logs` means that an earlier repair has met lost writes, and that the node
-        // has not run since. That repair's warning is repeated, because the operator follows only
-        // the advice of the last repair.
-        if wal.gives_up_writes() || previous.rows_show_lost_writes || manifest.has_accepted_logs() {
+        if wal.has_accepted_loss() {
             warnings.push(RestoreWarning::MetadataAtRisk);
         }
-
-        if previous.needs_metadata() {
-            preflight.metadata_bytes = metadata_bytes;
-        }
+        preflight.metadata_bytes = metadata_bytes;
         Ok(previous)
     }
 
@@ -219,30 +204,6 @@ impl Previous {
         })?;
         self.marks = marks.into_values().collect();
         self.is_aggregate_incomplete |= !scanned.is_complete();
-        self.is_aggregate_empty = scanned.rows == 0;
-        self.rows_show_lost_writes |= scanned.shows_lost_writes();
-        Ok(())
-    }
-
-    /// Looks for evidence of lost writes in the tables of objects and pools, because a repair
-    /// destroys it. `aggregate_blob_info` may have none: it ignores an operand that contradicts an
-    /// existing row.
-    fn find_lost_writes(
-        &mut self,
-        warnings: &mut Vec<RestoreWarning>,
-        progress: &Progress,
-    ) -> io::Result<()> {
-        for table in Table::ALL {
-            if self.rows_show_lost_writes {
-                break;
-            }
-            if let Some(warning) = self.reader().find_lost_writes(table.name(), progress)? {
-                warnings.push(warning);
-                self.rows_show_lost_writes = true;
-                // The lost writes may include marks, flags and rows of `aggregate_blob_info`.
-                self.is_aggregate_incomplete = true;
-            }
-        }
         Ok(())
     }
 
@@ -398,22 +359,13 @@ impl Previous {
         })
     }
 
-    /// Whether the large `metadata` must be scanned, because `aggregate_blob_info` does not
-    /// reliably show which blobs have metadata.
-    const fn needs_metadata(&self) -> bool {
-        self.is_aggregate_incomplete || self.is_aggregate_empty || self.may_have_wrong_flags
-    }
-
-    /// Whether a repair has flags `is_metadata_stored` to correct. This may read all of `metadata`.
+    /// Whether a repair has flags `is_metadata_stored` to correct. This reads all of `metadata`.
     /// A cancelled comparison returns `true`.
     pub(in crate::restore) fn has_flags_to_correct(
         &self,
         warnings: &mut Vec<RestoreWarning>,
         progress: &Progress,
     ) -> bool {
-        if !self.may_have_wrong_flags {
-            return false;
-        }
         let do_match = self.reader().do_flags_match_metadata(warnings, progress);
         !do_match.unwrap_or(false)
     }
@@ -431,26 +383,22 @@ impl Previous {
         mut on_blob: impl FnMut(&BlobId, BlobFacts) -> io::Result<()>,
     ) -> io::Result<Option<BlobReader<'_>>> {
         let reader = self.reader();
-        let mut metadata = None;
-        if self.needs_metadata() {
-            metadata = Some(reader.scan(METADATA, warnings, progress, &mut on_blob)?);
-        }
+        let metadata = reader.scan(METADATA, warnings, progress, &mut on_blob)?;
 
         // A node discards uploaded metadata if the blob's `is_metadata_stored` is set, even
         // wrongly. So once all rows of `metadata` are known, only they may set the flag.
-        let knows_all_metadata = metadata.as_ref().is_some_and(Scanned::is_complete);
-        let aggregate = reader.scan(AGGREGATE, warnings, progress, &mut |blob_id, mut known| {
+        let knows_all_metadata = metadata.is_complete();
+        reader.scan(AGGREGATE, warnings, progress, &mut |blob_id, mut known| {
             if knows_all_metadata {
                 known.has_metadata = false;
             }
             on_blob(blob_id, known)
         })?;
 
-        if metadata.is_none() && !aggregate.is_complete() {
-            metadata = Some(reader.scan(METADATA, warnings, progress, &mut on_blob)?);
+        if knows_all_metadata {
+            return Ok(None);
         }
-        let has_unread_metadata = metadata.is_some_and(|scanned| !scanned.is_complete());
-        Ok(has_unread_metadata.then_some(reader))
+        Ok(Some(reader))
     }
 
     fn reader(&self) -> BlobReader<'_> {

@@ -51,8 +51,6 @@ pub(in crate::restore) struct Target {
     /// The number of shards. The restore replaces one column family for each, which has its status.
     shards: usize,
     pub(in crate::restore) wal: TargetWal,
-    /// Whether this restore has met lost writes, or an earlier one since the node last ran.
-    pub(in crate::restore) has_lost_writes: bool,
 }
 
 impl Target {
@@ -71,7 +69,6 @@ impl Target {
             sample: BlobSample::default(),
             shards: 0,
             wal: TargetWal::default(),
-            has_lost_writes: false,
         };
         target.check_directory(preflight, progress)?;
         target.check_resources(preflight)?;
@@ -81,7 +78,6 @@ impl Target {
             let previous = Previous::open(&target.path, &target.wal, preflight, progress);
             progress.check().map_err(cannot("read", &target.path))?;
             target.previous = preflight.ok_or_record(previous);
-            target.has_lost_writes = preflight.warnings.contains(&RestoreWarning::MetadataAtRisk);
         }
         if !target.looks_already_restored() {
             // The writes that were extracted from the WAL are needed again only to check whether

@@ -23,8 +23,6 @@ use crate::restore::report::RestoreWarning;
 pub(in crate::restore) struct TargetWal {
     /// The manifest against which the logs were checked. It does not change under the lock.
     pub(in crate::restore) manifest: Manifest,
-    /// The damage that the operator accepts.
-    recovery: WalRecovery,
     /// The lengths of the logs before the pass.
     pub(in crate::restore) lengths: LogLengths,
     /// The size of the logs that RocksDB replays.
@@ -72,7 +70,7 @@ impl TargetWal {
         let mut warnings = Vec::new();
         let examined =
             database::examine_with(path, &options, wanted, later_logs, progress, &mut warnings)?;
-        let mut wal = Self::new(examined, wal_recovery, lengths);
+        let mut wal = Self::new(examined, lengths);
         preflight.wal_time = start.elapsed();
         preflight.wal_bytes = wal.bytes;
 
@@ -90,10 +88,9 @@ impl TargetWal {
         Ok(wal)
     }
 
-    fn new(examined: Examined, recovery: WalRecovery, lengths: LogLengths) -> Self {
+    fn new(examined: Examined, lengths: LogLengths) -> Self {
         Self {
             manifest: examined.manifest,
-            recovery,
             lengths,
             bytes: examined.bytes,
             is_corrupt: false,
@@ -163,20 +160,10 @@ impl TargetWal {
         self.is_corrupt && (self.has_gap || !is_torn_tail)
     }
 
-    /// Whether the restore gives up writes that the node may have acknowledged. A blob can then
-    /// have its slivers or its flag `is_metadata_stored`, but not its metadata.
-    pub(super) const fn gives_up_writes(&self) -> bool {
-        self.is_corrupt || self.may_have_partial_writes
-    }
-
-    /// Whether each blob's flag `is_metadata_stored` must be rebuilt from the column family
-    /// `metadata`.
-    ///
-    /// That is done whenever the operator accepts lost writes, even if the WAL looks intact. A node
-    /// may have started on a damaged WAL, after which the logs no longer show the damage. Nothing
-    /// else could correct the flags of such a node.
-    pub(super) fn may_have_wrong_flags(&self) -> bool {
-        self.gives_up_writes() || self.recovery == WalRecovery::PointInTime
+    /// Whether writes are given up that the node may have acknowledged: by this restore, or by an
+    /// earlier repair since the node last ran.
+    pub(in crate::restore) const fn has_accepted_loss(&self) -> bool {
+        self.is_corrupt || self.may_have_partial_writes || self.manifest.has_accepted_logs()
     }
 
     /// Whether a column family has flushed since the first log that must be cut.

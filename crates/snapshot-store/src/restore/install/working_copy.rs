@@ -91,7 +91,7 @@ impl<'a> WorkingCopy<'a> {
         // Record in the manifest that the loss of writes is accepted. Readers then ignore a gap in
         // the WAL, and a repeated repair warns of lost metadata again. RocksDB drops the record
         // when it rewrites the manifest, so an earlier repair's record must be written again too.
-        if target.has_lost_writes {
+        if target.wal.has_accepted_loss() {
             rocksdb_logs::accept_logs(&copy, target.wal.remaining())
                 .map_err(cannot("record the remaining logs in", &copy))?;
         }

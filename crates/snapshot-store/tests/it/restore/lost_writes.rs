@@ -229,26 +229,39 @@ fn repair_rechecks_which_blobs_have_metadata_after_a_node_ran_on_a_truncated_wal
         keys(&node.db, METADATA)
     );
 
-    node.repair();
+    restored(&snapshot(node.dir.path()), &node.db, &options(true)).unwrap();
     node.assert_claims_only_what_it_has();
 }
 
 #[test]
-fn repair_with_point_in_time_corrects_the_flags_even_if_the_tables_already_match() {
-    // The first leaves flags without metadata, and the second leaves metadata without flags.
-    for flushed in [AGGREGATE, METADATA] {
-        let node = Node::flushing(&[flushed]);
-        node.older.damage(Damage::Truncated);
-        drop(create_database(&node.db));
+fn repair_corrects_the_flags_even_if_the_tables_already_match() {
+    // The first change leaves a flag without metadata, and the second metadata without a flag.
+    for lacks_metadata in [true, false] {
+        let node = Node::new();
         let file = snapshot(node.dir.path());
         restored(&file, &node.db, &options(true)).unwrap();
+        let db = create_database(&node.db);
+        let metadata = db.cf_handle(METADATA).unwrap();
+        if lacks_metadata {
+            db.delete_cf(metadata, [FLUSHED; 32]).unwrap();
+        } else {
+            db.put_cf(metadata, [99; 32], "metadata").unwrap();
+        }
+        drop(db);
 
-        let mut keeping = recovering();
+        // A dry run reads no metadata, whichever options it has.
+        let source = Source::open(std::slice::from_ref(&file)).unwrap();
+        let plan = Plan::new(source, &node.db, &recovering()).unwrap();
+        let dry_run = plan.verify(&Progress::new()).unwrap();
+        assert_eq!(dry_run.preflight().action, Action::Nothing);
+        drop(dry_run);
+
+        let mut keeping = options(true);
         keeping.keep_old = true;
         // The backup of the first run must not make the second run fail.
         for action in [Action::Replace, Action::Nothing] {
             let report = restored(&file, &node.db, &keeping).unwrap();
-            assert_eq!(report.action, action, "{flushed}");
+            assert_eq!(report.action, action, "{lacks_metadata}");
             node.assert_claims_only_what_it_has();
         }
     }
@@ -385,19 +398,16 @@ fn database_file_check_detects_new_wal_damage_after_a_repair() {
 }
 
 #[test]
-fn repair_of_a_corrupt_wal_reports_the_progress_of_reading_the_blob_metadata() {
+fn repair_reports_the_progress_of_reading_the_blob_metadata() {
     let node = Node::new();
     let plan = |options| {
         let source = Source::open(&[snapshot(node.dir.path())]).unwrap();
         Plan::new(source, &node.db, &options).unwrap()
     };
-    assert_eq!(plan(options(true)).preflight().metadata_bytes(), 0);
-
-    node.older.damage(Damage::FlippedBit);
     let manifest = read_manifest(&node.db).unwrap();
     let files = manifest.family(METADATA).unwrap().tables.values();
     let size: u64 = files.map(|file| file.size).sum();
-    let plan = plan(recovering()).allowing_other_blobs();
+    let plan = plan(options(true)).allowing_other_blobs();
     assert_eq!(plan.preflight().metadata_bytes(), size);
 
     // The restore asks for each row whether it is cancelled.
