@@ -229,6 +229,16 @@ groups:
           description: "`journalctl -u blob-snapshot-status` shows the rows, the likely cause and the repair command."
           runbook_url: docs/alerts.md#blobsnapshotstatusdiffers
 
+      - alert: BlobSnapshotLostWrites
+        # No `for`, because a restart of the node loses the writes and destroys the evidence.
+        expr: |
+          last_over_time(blob_snapshot_lost_writes[15m]) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }}'s database may have lost writes"
+          description: "Do not stop or restart the node before you have read `journalctl -u blob-snapshot-status`. A running node may still have the writes."
+          runbook_url: docs/alerts.md#blobsnapshotlostwrites
+
       - alert: BlobSnapshotStatusBehind
         expr: |
           last_over_time(blob_snapshot_status{status="behind"}[15m]) == 1
@@ -256,11 +266,12 @@ groups:
         # `for` tolerates a single failed run.
         expr: |
           last_over_time(blob_snapshot_status{status="unchecked"}[15m]) == 1
+            unless ignoring (status) last_over_time(blob_snapshot_lost_writes[15m]) == 1
         for: 3h
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }}{{ with $labels.node }}/{{ . }}{{ end }}'s blob info snapshot cannot be checked"
-          description: "The database may have lost writes, an input is unreadable, or there is nothing to compare with. Read `journalctl -u blob-snapshot-status` before you restart the node."
+          description: "An input is unreadable, or there is nothing to compare with. Read `journalctl -u blob-snapshot-status`."
           runbook_url: docs/alerts.md#blobsnapshotstatusunchecked
 
       - alert: BlobSnapshotNotRecoverable

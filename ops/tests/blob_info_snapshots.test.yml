@@ -311,6 +311,24 @@ tests:
         eval_time: 3h
         exp_samples: [{ labels: '{alertname="BlobSnapshotStatusBehind"}', value: 1 }]
 
+  - name: lost writes give one critical alert at once, and other unchecked nodes a late warning
+    interval: 1m
+    input_series:
+      - { series: 'blob_snapshot_status{instance="lost",status="unchecked"}', values: '0x9 1x230' }
+      - { series: 'blob_snapshot_lost_writes{instance="lost"}', values: '0x9 1x230' }
+      - { series: 'blob_snapshot_status{instance="alone",status="unchecked"}', values: '1x240' }
+      - { series: 'blob_snapshot_lost_writes{instance="alone"}', values: '0x240' }
+    promql_expr_test:
+      - expr: count by (alertname, instance, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="BlobSnapshotLostWrites",instance="lost",severity="critical"}', value: 1 }
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 4h
+        exp_samples:
+          - { labels: '{alertname="BlobSnapshotLostWrites",instance="lost"}', value: 1 }
+          - { labels: '{alertname="BlobSnapshotStatusUnchecked",instance="alone"}', value: 1 }
+
   - name: a publisher that keeps failing or stops gives one alert, and a single failure none
     interval: 10m
     input_series:
