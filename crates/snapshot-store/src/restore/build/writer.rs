@@ -364,14 +364,26 @@ impl Feed {
     /// Sends the rows so far, if any, and starts a part of `section`. Returns `false` if no thread
     /// is left to take them.
     fn send_part(&mut self, section: SectionId) -> bool {
-        let offset = self.part.offset + self.part.rows.len() as u64;
-        // Reusing a buffer saves the operating system from zeroing new pages.
-        let buffer = self.free_buffers.try_recv().unwrap_or_default();
-        let part = mem::replace(&mut self.part, Part::new(section, offset, buffer));
-        if part.rows.is_empty() {
+        if self.part.rows.is_empty() {
+            self.part.section = section;
             return true;
         }
-        self.parts.send(part).is_ok()
+
+        let full_part = Part {
+            rows: mem::take(&mut self.part.rows),
+            ..self.part
+        };
+        let offset = full_part.offset + full_part.rows.len() as u64;
+        if self.parts.send(full_part).is_err() {
+            return false;
+        }
+
+        // Look for a free buffer only now. A worker returns its buffer before it takes the next
+        // part, so there is at most one buffer for each worker, and one for the reader. Reusing a
+        // buffer also saves the operating system from zeroing new pages.
+        let buffer = self.free_buffers.try_recv().unwrap_or_default();
+        self.part = Part::new(section, offset, buffer);
+        true
     }
 }
 
