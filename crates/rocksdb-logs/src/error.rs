@@ -212,8 +212,8 @@ pub enum Fault {
     /// The header is all zero, and the file continues after it: a hole.
     #[error("zeroes instead of a record")]
     Zeroed,
-    /// The checksum of the last record does not match, and only old contents of the file follow:
-    /// zeroes, or the rest of an older log whose file RocksDB has recycled (reused).
+    /// The checksum of the last record does not match, and from within that record on, the file has
+    /// only its old contents: zeroes, or an older log whose file RocksDB has recycled (reused).
     #[error("the last record was only partly written")]
     Overwritten,
     #[error("the padding of a block is not zero")]

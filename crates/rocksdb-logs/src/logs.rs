@@ -15,9 +15,9 @@ use std::path::{Path, PathBuf};
 
 use crate::batch::{BATCH_HEADER_LEN, BatchHeader};
 use crate::error::{Fault, LogKind, WalError};
-use crate::files::{ingestions_in_info_logs, was_killed};
+use crate::files::{ingestions_in_info_logs, parse_file_number, was_killed};
 use crate::manifest::{Manifest, read_manifest};
-use crate::physical::{BLOCK_SIZE, Log, PAGE_SIZE, Tail};
+use crate::physical::{BLOCK_SIZE, Log, PAGE_SIZE, Tail, has_numbered_header};
 use crate::records::{Fragment, LogicalRecord, read_fragments};
 
 /// RocksDB packs a sequence number and an operation type into 64 bits.
@@ -259,9 +259,10 @@ impl WalVerifier {
 ///
 /// The log must end where an interrupted write can end:
 ///
-/// - after a whole page, because the kernel writes page by page (`generic_perform_write`); or
+/// - after a whole page, because the kernel writes page by page (`generic_perform_write`);
 /// - after the record header at the start of a block, because RocksDB writes a record of more than
-///   1 MiB in pieces that can end there (`WritableFileWriter::Append`).
+///   1 MiB in pieces that can end there (`WritableFileWriter::Append`); or
+/// - in zeroes, because a power failure can preserve the length of a file without its last pages.
 ///
 /// A truncated copy can end at the same places. So RocksDB's info log must also show that the
 /// process was killed: a process that closes the database leaves only whole records.
@@ -285,7 +286,11 @@ pub fn is_killed_write(dir: &Path, error: &WalError) -> bool {
     let preceding_blocks = offset / BLOCK_SIZE as u64;
     let is_at_block_start = offset.is_multiple_of(BLOCK_SIZE as u64);
     match fault {
-        Fault::Overwritten => false,
+        Fault::Overwritten => {
+            // In a recycled file, a corrupt last record has this fault too.
+            let ends_in_zeroes = matches!(has_numbered_header(path, *offset), Ok(false));
+            ends_in_zeroes && is_after_last_flush(dir, path)
+        }
         Fault::TruncatedPayload { got: 0, .. } if is_at_block_start => {
             preceding_blocks >= BLOCKS_PER_PIECE
         }
@@ -293,4 +298,14 @@ pub fn is_killed_write(dir: &Path, error: &WalError) -> bool {
         Fault::Unfinished { .. } => true,
         _ => fs::metadata(path).is_ok_and(|metadata| metadata.len() % PAGE_SIZE == 0),
     }
+}
+
+/// Whether no column family has flushed since the log `path`. A flush starts a new log, so the
+/// writes to an earlier log were complete.
+fn is_after_last_flush(dir: &Path, path: &Path) -> bool {
+    let digits = path.file_stem().and_then(|stem| stem.to_str());
+    let Some(number) = digits.and_then(parse_file_number) else {
+        return false;
+    };
+    read_manifest(dir).is_ok_and(|manifest| manifest.max_log_number() <= number)
 }

@@ -12,8 +12,10 @@
 //! then *numbered*: the log number distinguishes this log's *own* records from the leftovers of the
 //! old log.
 
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::ops::Range;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use crate::batch::BatchHeader;
@@ -32,6 +34,8 @@ const LOG_NUMBER_LEN: usize = 4;
 /// RocksDB *masks* a stored checksum: it rotates the bits and adds this value, because checksums of
 /// data that contains checksums are weak.
 const MASK_DELTA: u32 = 0xa282_ead8;
+/// The polynomial of the checksum, CRC-32C, with the lowest power in the highest bit.
+const CRC_POLYNOMIAL: u32 = 0x82f6_3b78;
 
 // The record types (RocksDB's `log::RecordType`).
 const FULL: u8 = 1;
@@ -283,6 +287,10 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
                 return Err(self.log.damaged(offset, fault));
             }
         }
+        if log_continues && is_wal && remainder.has_zeroes_from_within(&unreadable) {
+            // The intact record is within the unreadable one, so it may be a user's blob, too.
+            log_continues = self.has_next_batch(&unreadable);
+        }
         if log_continues {
             return Err(self.log.damaged(offset, fault));
         }
@@ -310,34 +318,43 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
     /// Whether the last record, at the start of `rest`, has a wrong checksum because only a part of
     /// it was written over the old contents of the file: zeroes, or an older log.
     fn is_partly_written(&self, rest: &[u8], remainder: &Remainder) -> bool {
-        let Lengths { header, payload } = Lengths::of(rest);
-        let bytes_after_record = remainder.length.saturating_sub(header + payload);
-        if bytes_after_record == 0 {
+        // Writing stopped within the header: no record has the type 0.
+        if remainder.written_length() <= TYPE_OFFSET {
+            return true;
+        }
+        if has_wrong_length_or_type(rest) {
             return false;
         }
 
-        let zeroes_start_within_record = remainder.trailing_zeroes > bytes_after_record;
-        let may_end_with_old_contents = self.is_recycled() || zeroes_start_within_record;
-        may_end_with_old_contents && !has_wrong_length_or_type(rest)
+        let ends_in_zeroes = remainder.has_zeroes_from_within(rest);
+        let has_bytes_after_record = remainder.length > Lengths::of(rest).total();
+        if has_bytes_after_record {
+            return ends_in_zeroes || self.is_recycled();
+        }
+        // The file ends with the record. Many records end in zeroes as they are written, so those
+        // zeroes need not be the cause.
+        ends_in_zeroes && !is_corrupt_before_zeroes(rest, remainder.trailing_zeroes)
     }
 
-    /// Reads on to the end of the file, or to the end of the block with the next intact record of
-    /// this file.
+    /// Reads on to the end of the file. After an intact record of this file, stops at the first
+    /// block that does not end in zeroes.
     fn read_remainder(&mut self) -> Result<Remainder, WalError> {
         let mut remainder = Remainder::default();
         loop {
             let rest = self.rest();
             // Skip the very first byte, where reading a record has already failed.
             let search_from = if remainder.length == 0 { 1 } else { 0 };
-            remainder.has_own_record =
-                (search_from..rest.len()).any(|start| self.starts_with_own_record(&rest[start..]));
+            remainder.has_own_record = remainder.has_own_record
+                || (search_from..rest.len())
+                    .any(|start| self.starts_with_own_record(&rest[start..]));
             remainder.length += rest.len();
             remainder.trailing_zeroes = match rest.iter().rposition(|byte| *byte != 0) {
                 Some(last_nonzero) => rest.len() - last_nonzero - 1,
                 None => remainder.trailing_zeroes + rest.len(),
             };
             self.next_block()?;
-            if self.block.is_empty() || remainder.has_own_record {
+            let is_decided = remainder.has_own_record && remainder.trailing_zeroes == 0;
+            if self.block.is_empty() || is_decided {
                 return Ok(remainder);
             }
         }
@@ -354,8 +371,7 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
 
         (1..rest.len()).any(|start| {
             let last = &rest[start..];
-            let Lengths { header, payload } = Lengths::of(last);
-            header + payload == last.len() && self.starts_with_own_record(last)
+            Lengths::of(last).total() == last.len() && self.starts_with_own_record(last)
         })
     }
 
@@ -407,6 +423,19 @@ struct Remainder {
     has_own_record: bool,
 }
 
+impl Remainder {
+    /// The length without the trailing zeroes.
+    const fn written_length(&self) -> usize {
+        self.length - self.trailing_zeroes
+    }
+
+    /// Whether the trailing zeroes start within the unreadable record at the start of `rest`.
+    fn has_zeroes_from_within(&self, rest: &[u8]) -> bool {
+        let record_length = Lengths::of(rest).total();
+        self.written_length() < record_length && record_length <= rest.len()
+    }
+}
+
 /// The header of a record whose checksum matches.
 struct Header {
     type_byte: u8,
@@ -435,6 +464,10 @@ impl Lengths {
             header: HEADER_LEN + number_length,
             payload: u16::from_le_bytes([length_low, length_high]).into(),
         }
+    }
+
+    const fn total(&self) -> usize {
+        self.header + self.payload
     }
 }
 
@@ -507,10 +540,7 @@ pub(crate) fn append_record(
             (false, true) => LAST,
         };
         let checksum = crc32c::crc32c_append(crc32c::crc32c(&[type_byte]), payload);
-        let checksum = checksum
-            .rotate_right(15)
-            .wrapping_add(MASK_DELTA)
-            .to_le_bytes();
+        let checksum = masked(checksum).to_le_bytes();
         let size = (payload.len() as u16).to_le_bytes();
         out.write_all(&[&checksum[..], &size, &[type_byte], payload].concat())?;
 
@@ -570,6 +600,66 @@ fn has_wrong_length_or_type(rest: &[u8]) -> bool {
         }
     }
     false
+}
+
+/// Whether the wrong checksum of `record` shows a change before its last `zeroes` bytes, which are
+/// zero.
+///
+/// A CRC is linear, so the difference between the two checksums depends only on the changed bits.
+/// Running the CRC backwards from the end of the record reveals those bits when it reaches them.
+fn is_corrupt_before_zeroes(record: &[u8], zeroes: usize) -> bool {
+    let (Some(stored), Some(covered)) = (checksum_of(record), record.get(TYPE_OFFSET..)) else {
+        return false;
+    };
+    let computed = crc32c::crc32c(covered);
+    let zero_bits = 8 * zeroes;
+    let mut difference = stored ^ computed;
+    for _ in 0..zero_bits {
+        difference = rewind_crc(difference);
+    }
+
+    // If the zeroes are shorter than the checksum, `difference` has the bits that they replaced.
+    // Any further bit was changed elsewhere.
+    if zero_bits < u32::BITS as usize {
+        return difference >> zero_bits != 0;
+    }
+
+    // Longer zeroes can explain any checksum. A single flipped bit is the better explanation if it
+    // fits, because that happens by chance for fewer than 1 in 10,000 records.
+    let has_flip_in_checksum = (masked(stored) ^ masked(computed)).is_power_of_two();
+    if has_flip_in_checksum {
+        return true;
+    }
+    for _ in zero_bits..8 * covered.len() {
+        difference = rewind_crc(difference);
+        if difference == 1 {
+            return true;
+        }
+    }
+    false
+}
+
+/// The state of a CRC before it processed one zero bit.
+const fn rewind_crc(state: u32) -> u32 {
+    let was_lowest_bit_set = state >> 31 == 1;
+    if was_lowest_bit_set {
+        ((state ^ CRC_POLYNOMIAL) << 1) | 1
+    } else {
+        state << 1
+    }
+}
+
+/// Whether the record at `offset` in the log `path` has a numbered header, so that the file may be
+/// recycled.
+pub(crate) fn has_numbered_header(path: &Path, offset: u64) -> io::Result<bool> {
+    let mut header = [0; HEADER_LEN];
+    File::open(path)?.read_exact_at(&mut header, offset)?;
+    Ok(is_numbered(header[TYPE_OFFSET]))
+}
+
+/// The form in which a header stores `checksum`.
+const fn masked(checksum: u32) -> u32 {
+    checksum.rotate_right(15).wrapping_add(MASK_DELTA)
 }
 
 /// The checksum in a record's header, unmasked.

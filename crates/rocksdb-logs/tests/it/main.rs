@@ -7,6 +7,7 @@ mod last_run;
 mod log_writer;
 mod manifests;
 mod rewrite;
+mod zeroes;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -40,3 +40,5 @@ mod same_node;
 mod unusable_databases;
 #[cfg(feature = "database")]
 mod wrong_kind;
+#[cfg(feature = "database")]
+mod zeroed_wal;
