@@ -230,6 +230,17 @@ impl Family {
             .map(|(number, file)| (*number, file.bytes.saturating_add(BLOB_FILE_OVERHEAD)))
     }
 
+    /// The numbers of the blob files that its table files refer to, but that the manifest does not
+    /// list. RocksDB lists a blob file as long as a table file names it as its oldest
+    /// (`VersionBuilder::AddBlobFileIfNeeded`), so an intact database has none.
+    #[doc(hidden)]
+    pub fn dropped_blob_files(&self) -> impl Iterator<Item = u64> + '_ {
+        let tables = self.tables.values();
+        tables
+            .filter_map(|table| table.oldest_blob_file)
+            .filter(|number| !self.blobs.contains_key(number))
+    }
+
     /// Applies an `edit` of this column family.
     fn apply(&mut self, edit: Edit) {
         if edit.column_family == DEFAULT_FAMILY {

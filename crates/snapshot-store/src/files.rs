@@ -82,6 +82,16 @@ pub(crate) fn logs_in(dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(logs)
 }
 
+/// The `OPTIONS-*` file in which RocksDB last recorded the options of the database in `dir`.
+pub(crate) fn newest_options_file(dir: &Path) -> io::Result<Option<PathBuf>> {
+    // A name with an extension belongs to a temporary file.
+    let is_options = |name: &[u8]| name.starts_with(b"OPTIONS-") && !name.contains(&b'.');
+    let newest = numbered_files(dir)?
+        .into_iter()
+        .rfind(|(_, name)| is_options(name.as_encoded_bytes()));
+    Ok(newest.map(|(_, name)| dir.join(name)))
+}
+
 /// Lists the number and name of each numbered file in `dir`, sorted by number. The list is empty if
 /// `dir` does not exist.
 pub(crate) fn numbered_files(dir: &Path) -> io::Result<Vec<(u64, OsString)>> {

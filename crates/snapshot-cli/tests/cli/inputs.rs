@@ -34,6 +34,8 @@ mod real_causes;
 #[cfg(feature = "database")]
 mod resolution;
 #[cfg(feature = "database")]
+mod rocksdb_repair;
+#[cfg(feature = "database")]
 mod same_answer;
 mod same_node;
 #[cfg(feature = "database")]

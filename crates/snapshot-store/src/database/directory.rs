@@ -1,7 +1,6 @@
 //! Checks that a directory holds a database that can be read by itself: it has `CURRENT`, no
 //! restore of it is unfinished, and its write-ahead logs are not elsewhere. Nothing here writes.
 
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
@@ -10,7 +9,8 @@ use rocksdb_logs::Manifest;
 use snapshot_file::backup_repository;
 
 use super::error::{OpenError, OptionsFileError, unreadable};
-use crate::files::{exists, if_exists, numbered_files};
+use super::rocksdb_repair;
+use crate::files::{exists, if_exists, newest_options_file};
 
 /// The marker file of an interrupted restore by the first release of this program. Such a restore
 /// can leave tables without their rows, which RocksDB reads as if they were complete. The file
@@ -155,32 +155,15 @@ pub(super) fn has_restored_files(path: &Path) -> io::Result<bool> {
     Ok(exists(&path.join(WORKING_DIR))? || exists(&path.join(snapshot_file::RestoreRecord::FILE))?)
 }
 
-/// Whether RocksDB's `RepairDB` has written the `manifest` of `path`, and no node has run since.
-/// `RepairDB` moves the original manifest to the subdirectory `lost`, and starts a new manifest
-/// with a low file number.
-pub(super) fn is_manifest_from_rocksdb_repair(
-    path: &Path,
-    manifest: &Manifest,
-) -> io::Result<bool> {
-    // `lost` may be left over from an earlier database, so check the manifest first. `RepairDB`
-    // gives every column family the log number 0 (`Repairer::AddTables`), unlike a restore or a
-    // running node.
-    if manifest.max_log_number() > 0 {
-        return Ok(false);
+/// Refuses a database whose `manifest` RocksDB's own repair has written without some of its data.
+/// A node's start would make that loss permanent.
+pub(super) fn require_no_dropped_files(path: &Path, manifest: &Manifest) -> Result<(), OpenError> {
+    let files = rocksdb_repair::dropped_files(path, manifest).map_err(unreadable(path))?;
+    if files.is_empty() {
+        return Ok(());
     }
-
-    // The log numbers are also 0 if a node began to create a database among the files of a killed
-    // restore. No node has ever opened such a database successfully, so it has no slivers that a
-    // refusal would protect.
-    if newest_options_file(path)?.is_none() && rocksdb_logs::has_only_failed_starts(path) {
-        return Ok(false);
-    }
-
-    let lost = numbered_files(&path.join("lost"))?;
-    let is_later_manifest = |(number, name): &(u64, OsString)| {
-        name.as_encoded_bytes().starts_with(b"MANIFEST-") && *number >= manifest.number
-    };
-    Ok(lost.iter().any(is_later_manifest))
+    let path = path.to_path_buf();
+    Err(OpenError::UnfinishedRepair { path, files })
 }
 
 /// Refuses a database whose newest `OPTIONS-*` file names another directory for the write-ahead
@@ -213,15 +196,6 @@ pub(super) fn require_own_logs(path: &Path) -> Result<(), OpenError> {
         wal_dir,
         options,
     })
-}
-
-fn newest_options_file(dir: &Path) -> io::Result<Option<PathBuf>> {
-    // A name with an extension belongs to a temporary file.
-    let is_options = |name: &[u8]| name.starts_with(b"OPTIONS-") && !name.contains(&b'.');
-    let newest = numbered_files(dir)?
-        .into_iter()
-        .rfind(|(_, name)| is_options(name.as_encoded_bytes()));
-    Ok(newest.map(|(_, name)| dir.join(name)))
 }
 
 /// The directory for logs in the section `[DBOptions]` of an options file. RocksDB 8.10 writes none

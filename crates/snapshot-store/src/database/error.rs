@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use super::rocksdb_repair::{self, LOST_DIR};
 use crate::limits::LimitError;
 use crate::rocks::{is_checksum_mismatch, without_compression};
 use node_tables::{AnyFamily, ColumnFamily, GARBAGE_COLLECTOR_FAMILY, NODE_STATUS_FAMILY};
@@ -210,12 +211,9 @@ pub enum OpenError {
         path: PathBuf,
         source: rocksdb::Error,
     },
-    #[error(
-        "RocksDB's repair of {path} has not finished: its manifest does not list {}, and a node \
-         would delete these files; do not start the node, but finish that repair, or move the \
-         files in lost/ back and write the name of that manifest to CURRENT",
-        list_names(files)
-    )]
+    /// RocksDB's own repair (`ldb repair`) has left `files` out of the database. They are SST files
+    /// if it was interrupted. Even if it finished, it leaves out blob files and logs.
+    #[error("{}", describe_rocksdb_repair(path, files))]
     UnfinishedRepair { path: PathBuf, files: Vec<PathBuf> },
     /// The same damage as [`Self::AheadOfLogs`], but detected from the manifest rather than by
     /// RocksDB. That also covers the column families that were not opened.
@@ -340,6 +338,47 @@ fn list_names(files: &[PathBuf]) -> String {
         text.push_str(&format!(" and {} more", files.len() - MAX_NAMES));
     }
     text
+}
+
+/// Says which `files` RocksDB's own repair has dropped from the database in `path`, and how to undo
+/// that repair.
+fn describe_rocksdb_repair(path: &Path, files: &[PathBuf]) -> String {
+    let db = path.display();
+    let names = list_names(files);
+    let extension = files.first().and_then(|file| file.extension());
+    let failure = match extension.and_then(|extension| extension.to_str()) {
+        Some("blob") => format!(
+            "RocksDB's repair of {db} (ldb repair) has dropped the blob files, which hold slivers: \
+             its manifest does not list {names}, and a node would delete these files"
+        ),
+        Some("log") => format!(
+            "RocksDB's repair of {db} (ldb repair) has dropped the column families whose rows are \
+             only in the write-ahead log ({names})"
+        ),
+        _ => format!(
+            "RocksDB's repair of {db} has not finished: its manifest does not list {names}, and a \
+             node would delete these files"
+        ),
+    };
+
+    let undo = |manifest: &str| {
+        format!(
+            "to undo that repair, move the files in {db}/{LOST_DIR}/ back to {db}, write \
+             {manifest} and a newline to CURRENT, and run this again"
+        )
+    };
+    let way_back = match rocksdb_repair::original_manifest(path) {
+        Ok(Some(manifest)) => undo(&format!("MANIFEST-{:06}", manifest.number)),
+        Ok(None) => format!(
+            "that repair cannot be undone without the original manifest, and {db}/{LOST_DIR}/ has \
+             no intact one, so keep all files, and look for a backup or ask the Walrus team"
+        ),
+        Err(error) => format!(
+            "{} ({LOST_DIR}/ cannot be read now: {error})",
+            undo("the original manifest's name")
+        ),
+    };
+    format!("{failure}; do not start the node; {way_back} (docs/recovery.md, \"After ldb repair\")")
 }
 
 /// The tables that every node has, even if its release predates storage pools.

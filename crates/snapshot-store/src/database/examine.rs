@@ -18,7 +18,7 @@ use snapshot_file::{Progress, Stage, Unit, with_causes};
 
 use super::ahead_of_wal::AheadOfWal;
 use super::directory::{
-    has_restored_files, is_manifest_from_rocksdb_repair, require_database, require_own_logs,
+    has_restored_files, require_database, require_no_dropped_files, require_own_logs,
 };
 use super::error::{OpenError, OpenWarning, unreadable};
 
@@ -244,14 +244,9 @@ fn verify_manifest(path: &Path, is_live: bool) -> Result<Option<OpenWarning>, Op
             return Err(error.into());
         }
     };
+    require_no_dropped_files(path, &rocksdb_logs::read_manifest(path)?)?;
     if files.is_empty() {
         return Ok(None);
-    }
-
-    let contents = rocksdb_logs::read_manifest(path)?;
-    if is_manifest_from_rocksdb_repair(path, &contents).map_err(unreadable(path))? {
-        let path = path.to_path_buf();
-        return Err(OpenError::UnfinishedRepair { path, files });
     }
 
     // A checkpoint has only files that it needs, so an unlisted file is an error. In other

@@ -14,7 +14,9 @@ use rocksdb::{BlockBasedOptions, Env, Options};
 use rocksdb_logs::{Family, Manifest};
 use snapshot_file::lock::{self, LockState};
 
+use super::directory::require_no_dropped_files;
 use super::error::{OpenError, TABLES_OF_EVERY_NODE, unreadable};
+use crate::files::exists;
 use crate::limits;
 use crate::rocks::Db;
 
@@ -41,8 +43,9 @@ pub(crate) fn damaged_files<'a>(
     })
 }
 
-/// Finds a missing or truncated SST or blob file in the database of a stopped node. A running
-/// node's files are not checked, and a file that cannot be read does not count.
+/// Finds a missing or truncated SST or blob file in the database of a stopped node, or files that
+/// RocksDB's own repair has dropped. A running node's files are not checked, and a file that cannot
+/// be read does not count.
 #[doc(hidden)]
 #[must_use]
 pub fn find_damaged_file(path: &Path) -> Option<OpenError> {
@@ -70,7 +73,12 @@ pub(crate) fn manifest_if_stopped(path: &Path) -> Option<Manifest> {
 }
 
 fn find_damaged_file_in(path: &Path, manifest: &Manifest) -> Option<OpenError> {
-    let errors = damaged_files(path, manifest).map(|(_, error)| error);
+    let dropped = require_no_dropped_files(path, manifest).err();
+    let damaged = damaged_files(path, manifest).map(|(_, error)| error);
+    let errors = dropped
+        .into_iter()
+        .filter(OpenError::is_verdict)
+        .chain(damaged);
     // Prefer an error about an SST file (`false` sorts first). A node can start without a blob
     // file.
     let most_serious = errors.min_by_key(OpenError::is_about_blob_file)?;
@@ -161,6 +169,16 @@ pub(super) fn require_family_files_in(
     for (number, size) in family.blob_sizes() {
         let name = format!("{number:06}.blob");
         require_size(&dir.join(&name), &path.join(&name), family, size)?;
+    }
+
+    // After RocksDB's own repair, SST files refer to blob files that the manifest does not list. A
+    // node deletes those when it starts.
+    for number in family.dropped_blob_files() {
+        let file = path.join(format!("{number:06}.blob"));
+        if !exists(&file).map_err(unreadable(&file))? {
+            let family = family.name.clone();
+            return Err(OpenError::MissingFile { file, family });
+        }
     }
     Ok(newest_format)
 }
