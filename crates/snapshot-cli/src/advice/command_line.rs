@@ -5,12 +5,13 @@
 //! must fill in.
 
 use std::env;
-use std::path::Path;
+use std::sync::LazyLock;
 
 use rustix::process::geteuid;
 use snapshot_format::BlobId;
 
 use crate::advice::hint::{account, quoted};
+use crate::advice::launch::{self, Launch, PROGRAM};
 use crate::advice::verbatim::suggested;
 
 /// The environment variable with the HTTP headers for a Sui RPC provider, one per line. The headers
@@ -19,6 +20,25 @@ pub(crate) const HEADER_VARIABLE: &str = "BLOB_SNAPSHOT_SUI_HEADER";
 
 /// The node's user in the default installation.
 const NODE_USER: &str = "walrus";
+
+/// The environment variables whose values are no secret, so that a suggested command may show them.
+const PRINTABLE_VARIABLES: [&str; 15] = [
+    "AWS_CONFIG_FILE",
+    "AWS_PROFILE",
+    "AWS_REGION",
+    "AWS_SHARED_CREDENTIALS_FILE",
+    "GOOGLE_APPLICATION_CREDENTIALS",
+    "HOME",
+    "LANG",
+    "LC_ALL",
+    "NO_COLOR",
+    "NO_PROXY",
+    "PATH",
+    "SSL_CERT_DIR",
+    "SSL_CERT_FILE",
+    "TERM",
+    "TMPDIR",
+];
 
 /// The flags that say what happens to an existing database.
 pub(crate) const DATABASE_FLAGS: [&str; 5] = [
@@ -66,10 +86,14 @@ pub(crate) fn quoted_command(command: &str) -> String {
 
 /// Says what to replace each placeholder in `command` with. `None` if it has no placeholders.
 pub(crate) fn explain_placeholders(command: &str) -> Option<String> {
-    const PLACEHOLDERS: [(&str, &str); 7] = [
+    const PLACEHOLDERS: [(&str, &str); 8] = [
         (
             "URL",
             "the URL that you gave to that option, which may contain a secret",
+        ),
+        (
+            "VALUE",
+            "the value that you gave to that variable, which may be a secret",
         ),
         ("STORE", "the URL that another operator publishes to"),
         (
@@ -101,37 +125,38 @@ pub(crate) fn explain_placeholders(command: &str) -> Option<String> {
 
 /// The start of a command that runs this program as the node's user.
 pub(crate) fn as_node_user() -> String {
-    with_sudo(NODE_USER)
+    format!("{} {PROGRAM}", sudo_to(NODE_USER))
 }
 
-/// The start of a command that runs this program again as the same user, with `sudo` if the
-/// operator needs it. Another user could not write to the database, or would leave files there that
-/// the node cannot open.
+/// The start of a command that runs this program again as the same user, from the shell that ran
+/// this process. Another user could not write to the database, or would leave files there that the
+/// node cannot open.
 pub(crate) fn as_this_user() -> String {
+    static START: LazyLock<String> = LazyLock::new(start_of_this_command);
+    START.clone()
+}
+
+fn start_of_this_command() -> String {
     let uid = geteuid().as_raw();
     let user = account(uid).map_or_else(|| format!("#{uid}"), |account| account.name);
+    let program = quoted(&launch::program());
     // systemd sets `INVOCATION_ID` for a service. The operator reads a service's advice in the
     // journal while logged in as another user, and so needs `sudo`.
     let is_node_service = user == NODE_USER && env::var_os("INVOCATION_ID").is_some();
-    if is_node_service || is_started_by_sudo() {
-        return with_sudo(&user);
+
+    match Launch::of_this_process() {
+        Launch::Prefixed(words) => {
+            let words: Vec<_> = words.iter().map(|word| printable_word(word)).collect();
+            words.join(" ")
+        }
+        Launch::NeedsRunuser => format!("runuser -u {} -- {program}", quoted(&user)),
+        Launch::Direct if !is_node_service => program,
+        Launch::Direct | Launch::NeedsSudo => format!("{} {program}", sudo_to(&user)),
     }
-    "blob-snapshot".to_owned()
 }
 
-/// Whether the command that `sudo` ran names this program. That is false if `sudo` only started a
-/// shell: the shell's user needs no `sudo`, and may not be allowed to use it.
-fn is_started_by_sudo() -> bool {
-    let Some(command) = env::var_os("SUDO_COMMAND") else {
-        return false;
-    };
-    let program = env::args_os().next().unwrap_or_default();
-    let is_program = |word| Path::new(word).file_name() == Path::new(&program).file_name();
-    let command = command.to_string_lossy();
-    command.split(' ').any(is_program)
-}
-
-fn with_sudo(user: &str) -> String {
+/// The words that make `sudo` run a command as `user`.
+fn sudo_to(user: &str) -> String {
     let mut command = "sudo".to_owned();
     if env::var_os(HEADER_VARIABLE).is_some() {
         command += &format!(" --preserve-env={HEADER_VARIABLE}");
@@ -139,7 +164,31 @@ fn with_sudo(user: &str) -> String {
     if user != "root" {
         command += &format!(" -u {}", quoted(user));
     }
-    command + " blob-snapshot"
+    command
+}
+
+/// Quotes a `word` of a prefix such as `sudo -u walrus env NAME=value` for a shell. A value that
+/// may be a secret becomes a placeholder.
+fn printable_word(word: &str) -> String {
+    let is_name = |name: &str| {
+        let is_plain = |char: char| char.is_ascii_alphanumeric() || matches!(char, '-' | '_');
+        !name.is_empty() && name.chars().all(is_plain)
+    };
+    match word.split_once('=') {
+        None if is_name(word) => word.to_owned(),
+        Some((name, value)) if is_name(name) => {
+            let is_option = name.starts_with('-');
+            if !is_option && !PRINTABLE_VARIABLES.contains(&name) {
+                return format!("{name}=VALUE");
+            }
+            format!("{name}={}", printable_value(value, name))
+        }
+        // `quoted` would take an option with an attached value, as in `-u#900`, for a path.
+        _ => match word.strip_prefix('-') {
+            Some(option) => format!("-{}", printable_value(option, "")),
+            None => printable_value(word, ""),
+        },
+    }
 }
 
 /// Returns this process's command line without the `flags`, and without the `options` and their

@@ -3,6 +3,7 @@
 pub(crate) mod command_line;
 pub(crate) mod file_kind;
 pub(crate) mod hint;
+mod launch;
 pub(crate) mod mount;
 pub(crate) mod peer_location;
 pub(crate) mod procedure;

@@ -8,3 +8,5 @@ mod limits;
 mod memory;
 #[cfg(feature = "database")]
 mod service_user;
+#[cfg(feature = "database")]
+mod suggested_commands;

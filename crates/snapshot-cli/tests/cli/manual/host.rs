@@ -19,7 +19,7 @@ use test_support::sweep;
 use super::repository;
 use crate::support::databases::{database_with_wal, make_database};
 use crate::support::stand_in::StandIn;
-use crate::support::{TempDir, cleaned, cursor, fixture, run_unjudged, temp_dir};
+use crate::support::{TempDir, cleaned, cursor, fixture, run_unjudged, search_path_with, temp_dir};
 
 /// The ID of Walrus's system object on Testnet.
 pub(super) const TESTNET: &str =
@@ -228,6 +228,8 @@ impl Host {
         let repository = self.links.path().join("repository");
         let fixtures = repository.join("crates/snapshot-store/tests/fixtures/node-b");
 
+        let program = Path::new(env!("CARGO_BIN_EXE_blob-snapshot"));
+
         let mut command = cleaned(Command::new("env"));
         if self.layout == Layout::MountPoint {
             // Only the mount needs root. The script runs as an ordinary user.
@@ -239,11 +241,11 @@ impl Host {
             .args(["bash", "-c", &script])
             .current_dir(self.home())
             .env_clear()
-            .env("PATH", std::env::var_os("PATH").expect("set"))
+            .env("PATH", search_path_with(program))
             .env("HOME", self.root.join("home/walrus"))
             .env("ROOT", root)
             .env("REPOSITORY", repository)
-            .env("PROGRAM", Path::new(env!("CARGO_BIN_EXE_blob-snapshot")))
+            .env("PROGRAM", program)
             .env("FULL_NODE", &self.chain.url)
             .env("AGGREGATOR", &self.chain.aggregator)
             .env("SHARDS", self.shards.to_string())

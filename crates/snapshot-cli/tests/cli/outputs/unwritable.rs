@@ -161,6 +161,7 @@ pub(crate) fn as_nobody(dir: &Path) -> Command {
     let mut command = cleaned(Command::new("setpriv"));
     command
         .args(["--reuid", "65534", "--regid", "65534", "--clear-groups"])
+        .env("PATH", crate::support::search_path_with(&bin))
         .arg(bin);
     command
 }

@@ -9,7 +9,7 @@ use std::{fs, mem};
 
 use crate::outputs::unwritable::as_nobody;
 use crate::support::real_node::real_fixture;
-use crate::support::{Outcome, TempDir, cleaned, run};
+use crate::support::{Outcome, TempDir, cleaned, run, search_path_with};
 
 /// The directory that the screens show. The real one has a name of the same length, so that the
 /// lines break at the same words.
@@ -75,8 +75,10 @@ impl Session {
             .into_iter()
             .chain(launcher.get_args());
         let mut words: Vec<_> = words.map(|word| word.to_string_lossy()).collect();
+        let program = words.pop().expect("the program").into_owned();
         let variables = vec![
-            ("PROGRAM", words.pop().expect("the program").into_owned()),
+            ("PATH", search_path_with(Path::new(&program))),
+            ("PROGRAM", program),
             ("AS_USER", words.join(" ")),
             ("STATE_DIRECTORY", format!("{}/state", path.display())),
             // This turns the progress bars off.
