@@ -5,9 +5,15 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 
+use lab::node::chain::Chain;
+use lab::node::{Instruments, NodeConfig, ReferenceNode};
+use lab::simulation::EventStream;
 use serde_json::Value;
+use snapshot_format::Epoch;
 use tempfile::TempDir;
+use tokio::runtime;
 
 use super::{blob_snapshot, run};
 use crate::support::dir;
@@ -73,6 +79,36 @@ impl Nodes {
     /// node, about which commands would warn.
     fn restart(&self, name: &str) {
         self.follow(name, "--mode=snapshot --epochs=0");
+    }
+
+    /// Runs a node to the start of `epoch`, which the chain has already reached. The node must be
+    /// at least two epochs behind. It then catches up, and skips its snapshots and checkpoints.
+    fn catch_up(&self, name: &str, epoch: u32) {
+        let chain = Arc::new(Chain::default());
+        chain.reach(Epoch(epoch));
+        let instruments = Instruments {
+            chain: Some(chain),
+            ..Instruments::default()
+        };
+        let config = NodeConfig {
+            follows_guide: true,
+            ..NodeConfig::default()
+        };
+        let mut node = ReferenceNode::open_with(&self.path(name), config, instruments).unwrap();
+
+        // These are the defaults of `reference-node follow`.
+        let stream = EventStream {
+            seed: 1,
+            epochs: epoch - 1,
+            events_per_epoch: 60,
+            activation_epoch: None,
+        };
+        let runtime = runtime::Builder::new_current_thread().enable_time().build();
+        runtime.unwrap().block_on(async {
+            for event in stream.events() {
+                node.handle(&event).await.unwrap();
+            }
+        });
     }
 
     /// Removes the files of a node's database, and leaves its snapshots.
@@ -419,6 +455,46 @@ fn status_and_publish_ignore_a_checkpoint_from_before_a_rollback() {
         let stdout = nodes.runs_without_warning(PUBLISH);
         assert!(!stdout.contains("has a checkpoint"), "{stdout}");
         assert_eq!(nodes.listed(), [4]);
+    }
+}
+
+#[test]
+fn publish_names_the_rollback_once_the_node_has_caught_up_with_its_old_checkpoint() {
+    const OPTIONS: &str = "--guide --mode=checkpoint --settle";
+    // The chain may pass a boundary while the node catches up.
+    for chain_epoch in [7, 8] {
+        let nodes = Nodes::new();
+        nodes.follow("a", &format!("{OPTIONS} --epochs=2"));
+        let mut backup = nodes.files("a");
+        backup.retain(|path, _| path.parent() == Some(&nodes.path("a")));
+        nodes.follow("a", &format!("{OPTIONS} --epochs=6"));
+        nodes.runs_without_warning(PUBLISH);
+
+        nodes.lose_database("a");
+        for (path, bytes) in backup {
+            fs::write(path, bytes).unwrap();
+        }
+        // The file of epoch 4 replaces the file of epoch 7, but both checkpoints stay.
+        nodes.follow("a", &format!("{OPTIONS} --epochs=3"));
+        nodes.catch_up("a", chain_epoch);
+
+        let publish_names_the_rollback = || {
+            let (_, stderr) = nodes.run(PUBLISH, 0);
+            assert_has(&stderr, "the snapshot of epoch 4 is outdated");
+            assert_has(&stderr, "the database was rolled back");
+            assert_has(&stderr, "checkpoint_epoch_7, because");
+            for blame in ["no more snapshot files", "mode", "configuration"] {
+                assert!(!stderr.contains(blame), "{stderr}");
+            }
+        };
+        publish_names_the_rollback();
+        // A restart removes the checkpoint of epoch 4.
+        nodes.follow("a", &format!("{OPTIONS} --epochs=0"));
+        publish_names_the_rollback();
+
+        nodes.follow("a", &format!("{OPTIONS} --epochs={chain_epoch}"));
+        nodes.runs_without_warning(PUBLISH);
+        assert!(nodes.listed().contains(&u64::from(chain_epoch + 1)));
     }
 }
 

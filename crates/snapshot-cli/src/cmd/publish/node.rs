@@ -129,7 +129,7 @@ impl<'a> Node<'a> {
                     out.warn_with_hint(&one_line(error), error);
                 }
                 require_caught_up(self.db, database, holdings, location, &catalog, out)?;
-                warn_of_outdated_file(&database.position, holdings, location, out);
+                warn_of_outdated_file(self.db, &database.position, holdings, location, out);
             }
             Err(error) if needs_position || is_interruption(&error) => {
                 return Err(error.context(format_args!("{location} stays as it is")));

@@ -24,6 +24,12 @@ use crate::peers::NodeId;
 
 pub(super) const NEXT_SNAPSHOT: &str = "the node writes a snapshot at the next epoch boundary";
 
+/// The advice if a node has a checkpoint, but no snapshot file for it. With the patch of
+/// `docs/lifecycle.md`, the node's own writer also runs in mode `checkpoint`, so the mode is not at
+/// fault there.
+pub(super) const ADVICE_IF_NO_WRITER: &str =
+    "if the hook replaces the node's own snapshot writer, set the hook's mode to live";
+
 /// Reads the holdings of the node with the database `db`. `names` and `setting` come from its
 /// configuration.
 pub(super) fn holdings(db: &Path, names: &NodeNames, setting: SnapshotSetting) -> Result<Holdings> {
@@ -139,10 +145,10 @@ fn newest_snapshot_in(dir: &Path, setting: SnapshotSetting) -> io::Result<Option
         return Ok(None);
     };
     if name.kind == ArtifactKind::Checkpoint {
-        let advice = setting
-            .if_enabled("wait until the first snapshot is written, or set the hook's mode to live");
+        let advice = format!("wait until the node writes a snapshot; {ADVICE_IF_NO_WRITER}");
         return Err(io::Error::other(format!(
-            "it has only checkpoints: {advice}"
+            "it has only checkpoints: {}",
+            setting.if_enabled(&advice)
         )));
     }
     stat_snapshot(dir.join(name.to_string()), name.epoch, Writer::Node).map(Some)

@@ -8,12 +8,16 @@
 //!   from discarded tables, and be withdrawn from the store.
 //! - The list of invalid blobs is read from the database, and would lack the later marks.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
 
+use snapshot_file::BoundaryRecord;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 use snapshot_format::{Epoch, Event, VersionedDecoder};
 use snapshot_transport::{Catalog, Files, Location};
 
+use super::node_files::ADVICE_IF_NO_WRITER;
 use super::plan::{Holdings, SnapshotFile, Writer};
 use crate::advice::hint::quoted_path;
 use crate::args::SNAPSHOTS;
@@ -128,8 +132,9 @@ fn published_boundary(location: &Location, epoch: Epoch, out: &mut Output) -> Re
     Ok(boundary)
 }
 
-/// Warns if the database has passed a whole epoch since the node's newest file.
+/// Warns if the database `db` has passed a whole epoch since the node's newest file.
 pub(super) fn warn_of_outdated_file(
+    db: &Path,
     position: &Position,
     holdings: &Holdings,
     location: &Location,
@@ -143,17 +148,26 @@ pub(super) fn warn_of_outdated_file(
         return;
     }
 
-    if let Some(epoch) = position.epoch()
-        && file.is_outdated_in(epoch)
-    {
-        out.warn(format_args!(
-            "{}: the snapshot of epoch {} is outdated, because the database is in epoch {epoch}; \
-             unless the node has just caught up, it writes no more snapshot files: check \
-             blob_info_snapshot in its configuration, and its log",
-            Escaped(location),
-            file.epoch
-        ));
-    }
+    let Some(epoch) = position.epoch().filter(|epoch| file.is_outdated_in(*epoch)) else {
+        return;
+    };
+
+    let was_rolled_back = later_checkpoints(db, file)
+        .values()
+        .any(|checkpoint| is_from_before_rollback(checkpoint, file));
+    let cause = if was_rolled_back {
+        "the database was rolled back, and a node writes no snapshots while it catches up: wait \
+         for the next epoch boundary, and check the node's log if this warning remains"
+    } else {
+        "unless the node has just caught up, it writes no more snapshot files: check \
+         blob_info_snapshot in its configuration, and its log"
+    };
+    out.warn(format_args!(
+        "{}: the snapshot of epoch {} is outdated, because the database is in epoch {epoch}; \
+         {cause}",
+        Escaped(location),
+        file.epoch
+    ));
 }
 
 /// Reports a checkpoint of `db` that is later than the node's newest `file`. That is a failure if
@@ -164,13 +178,28 @@ pub(super) fn report_later_checkpoint(
     setting: SnapshotSetting,
     out: &mut Output,
 ) -> Result<()> {
-    // An error is ignored here, because the search for `file` has already read this directory.
-    let mut present = artifacts::list(&db.join(SNAPSHOTS)).unwrap_or_default();
-    present.retain(|epoch, path| *epoch > file.epoch && path.is_dir());
+    let mut present = later_checkpoints(db, file);
     present.insert(file.epoch, file.path.clone());
     let read_position = |out: &mut Output| Ok(NodeDatabase::open(db, out)?.position);
     artifacts::ignore_checkpoints_ahead_of(read_position, &mut present, out)?;
-    let Some(epoch) = present.into_keys().rfind(|epoch| *epoch > file.epoch) else {
+    present.remove(&file.epoch);
+
+    // After a rollback, the database reaches an old checkpoint's epoch by catching up, when a node
+    // writes no snapshots. Such a checkpoint is no evidence that the node has stopped writing them.
+    let mut newest_epoch = None;
+    for (epoch, checkpoint) in present {
+        if is_from_before_rollback(&checkpoint, file) {
+            out.note_once(&format!(
+                "ignoring {}, because it is older than the snapshot of epoch {} \
+                 (docs/checkpoints.md, \"After a rollback\")",
+                Escaped(checkpoint.display()),
+                file.epoch
+            ));
+        } else {
+            newest_epoch = Some(epoch);
+        }
+    }
+    let Some(epoch) = newest_epoch else {
         return Ok(());
     };
 
@@ -184,8 +213,27 @@ pub(super) fn report_later_checkpoint(
          checkpoint of epoch {epoch}",
         file.epoch
     );
-    let advice =
-        setting.if_enabled("set the hook's mode to live, or look for errors in the node's log");
-    out.failed(&CliError::new(FailureKind::Snapshot, message).advise(advice));
+    let advice = format!("look for errors in the node's log; {ADVICE_IF_NO_WRITER}");
+    out.failed(&CliError::new(FailureKind::Snapshot, message).advise(setting.if_enabled(&advice)));
     Ok(())
+}
+
+/// The checkpoints of `db` that have a later epoch than the node's newest `file`.
+fn later_checkpoints(db: &Path, file: &SnapshotFile) -> BTreeMap<Epoch, PathBuf> {
+    // An error is ignored here, because the search for `file` has already read this directory.
+    let mut present = artifacts::list(&db.join(SNAPSHOTS)).unwrap_or_default();
+    present.retain(|epoch, path| *epoch > file.epoch && path.is_dir());
+    present
+}
+
+/// Whether `checkpoint`, which has a later epoch than `file`, was taken before `file` was written.
+/// The database must then have returned to an earlier epoch in between.
+fn is_from_before_rollback(checkpoint: &Path, file: &SnapshotFile) -> bool {
+    let modified = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified());
+    // The hook writes this record once, when it takes the checkpoint.
+    let record = checkpoint.join(BoundaryRecord::FILE);
+    match (modified(&record), modified(&file.path)) {
+        (Ok(taken), Ok(written)) => taken < written,
+        _ => false,
+    }
 }

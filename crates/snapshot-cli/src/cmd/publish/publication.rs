@@ -134,8 +134,8 @@ impl<'a> Publication<'a> {
 
         if let Some(higher) = higher_epoch {
             out.warn(format_args!(
-                "{} already has the higher epoch {higher}: if the network was reset, publish to a \
-                 new, empty store",
+                "{} already has the higher epoch {higher}: that is normal after a rollback of the \
+                 node's database; if the network was reset, publish to a new, empty store",
                 Escaped(location)
             ));
         }
