@@ -115,6 +115,20 @@ pub(super) fn warm(path: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Removes a file from the page cache. The file must be synced. The cache of a virtual machine's
+/// host is out of reach.
+#[cfg(target_os = "linux")]
+pub(super) fn evict(file: &Path) -> Result<()> {
+    use rustix::fs::{Advice, fadvise};
+
+    Ok(fadvise(fs::File::open(file)?, 0, None, Advice::DontNeed)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(super) fn evict(_file: &Path) -> Result<()> {
+    anyhow::bail!("the benchmark needs Linux")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

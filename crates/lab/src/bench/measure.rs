@@ -11,7 +11,7 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike as _;
 use serde::{Deserialize, Serialize};
 
-/// The resources that one run used. Only work in a separate process has `peak_mib` and `read_mib`.
+/// The resources that one run used. Only work in a separate process has the sizes.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Usage {
     pub seconds: f64,
@@ -21,6 +21,8 @@ pub struct Usage {
     pub peak_mib: f64,
     /// Bytes that `read` and similar calls returned, including those from the page cache.
     pub read_mib: f64,
+    /// Bytes that were read from a disk, because the page cache did not have them.
+    pub disk_mib: f64,
 }
 
 /// Measures the time of `work`, without the time for dropping its result.

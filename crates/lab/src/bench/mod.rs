@@ -12,10 +12,12 @@ pub mod baseline;
 mod boundary;
 mod files;
 mod growth;
+mod later_status;
 mod logs;
 mod loopback;
 pub mod machine;
 pub mod measure;
+mod metadata;
 mod node;
 mod recovery;
 pub mod report;
@@ -42,6 +44,9 @@ use crate::remove;
 const FEW_ROUNDS: u16 = 3;
 const ONE_ROUND: u16 = 1;
 
+/// The default of `--wal-mib` and of `--metadata-mib`.
+const MIB_PER_MILLION_ROWS: u64 = 1024;
+
 const DATABASE_SEED: u64 = 5;
 
 /// A part of the table. The steps up to `Live` run by default.
@@ -63,12 +68,16 @@ enum Step {
     Shards,
     /// `bootstrap` from a local aggregator, against its parts and against upstream's way of loading
     Bootstrap,
-    /// The first and later runs of `status`
+    /// The first run of `status`, against computing a blob ID
     Status,
+    /// Later runs of `status`, with and without a large WAL, against `invalid-blobs`
+    LaterStatus,
     /// `publish --config` with nothing new
     Publish,
     /// What a large WAL adds to `publish --config` and to a repair, against reading it once
     Wal,
+    /// A repair of a node with much metadata, against reading that once; with a cold page cache
+    Metadata,
     /// The pause at an epoch boundary in mode `live`, against a checkpoint
     Live,
     /// Fetching from a local mirror, against writing the same bytes
@@ -88,9 +97,13 @@ pub struct Bench {
     /// Rows of per_object_blob_info; the large database has one sliver file for every 40 rows
     #[arg(long, default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     rows: u64,
-    /// MiB of WAL in the step wal; a node keeps up to 10240 [default: 1024 per million rows]
+    /// MiB of WAL in the steps wal and later-status; a node keeps up to 10240 [default: 1024 per
+    /// million rows]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     wal_mib: Option<u64>,
+    /// MiB of blob metadata in the step metadata [default: 1024 per million rows]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    metadata_mib: Option<u64>,
     /// Runs of each side of a comparison; use at least 5 for results that you quote
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     runs: u16,
@@ -126,8 +139,10 @@ impl Bench {
                 Step::Shards => self.shards()?,
                 Step::Bootstrap => self.bootstrap()?,
                 Step::Status => self.status()?,
+                Step::LaterStatus => self.later_status()?,
                 Step::Publish => self.publish()?,
                 Step::Wal => self.wal()?,
+                Step::Metadata => self.metadata()?,
                 Step::Live => self.live()?,
                 Step::Fetch => self.fetch()?,
                 Step::Pause => self.pause()?,
@@ -160,6 +175,12 @@ impl Bench {
     /// Whether steps also take the slow measurements that the default run skips.
     const fn is_thorough(&self) -> bool {
         self.all || !self.only.is_empty()
+    }
+
+    /// The value of `--wal-mib` or `--metadata-mib`, or else its default.
+    fn mib_or_default(&self, option: Option<u64>) -> u64 {
+        let default = self.rows * MIB_PER_MILLION_ROWS / 1_000_000;
+        option.unwrap_or(default.max(1))
     }
 
     /// Measures the tasks in `--runs` rounds, each of which runs every task once. The path `input`

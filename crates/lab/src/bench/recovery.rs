@@ -1,5 +1,5 @@
 //! The benchmark steps that run `blob-snapshot` as an operator would: the main commands, commands
-//! on a large node, `bootstrap`, `status` and `publish`.
+//! on a large node, `bootstrap`, the first run of `status`, and `publish`.
 //!
 //! Each step returns rows of the table of results. A row can have a `target`, and a harder,
 //! optional `stretch` target.
@@ -212,28 +212,22 @@ impl Bench {
         Ok(Row::as_long(what, &by_peers, &by_id).target(1.1))
     }
 
-    /// Measures the first run of `status`, which computes the snapshot's blob ID, and later runs,
-    /// which find that ID in the saved state.
+    /// Measures the first run of `status`, which computes the snapshot's blob ID.
     pub(super) fn status(&self) -> Result<Vec<Row>> {
         let snapshot = &self.node_snapshot()?;
         let (full_node, _) = start_certifying_chain(snapshot)?;
         fs::create_dir("snapshots")?;
         fs::hard_link(snapshot, format!("snapshots/snapshot_epoch_{EPOCH}.bin"))?;
 
-        // `OUTPUT` is removed before each run, so a task that saves its state there always makes a
-        // first run. `./state` persists.
-        let [first_task, later_task] = [OUTPUT, "./state"].map(|state| {
-            Task::Status(format!(
-                "--no-diff --network=testnet --sui-rpc={} --snapshot-dir snapshots --state {state}",
-                full_node.url
-            ))
-        });
-        let later_row = self.reads_of_later_runs("status, later runs", later_task, snapshot)?;
-
-        let tasks = [first_task, Task::Program(format!("blob-id {snapshot}"))];
+        // `OUTPUT` is removed before each run, so every run starts without a state.
+        let status = Task::Status(format!(
+            "--no-diff --network=testnet --sui-rpc={} --snapshot-dir snapshots --state {OUTPUT}",
+            full_node.url
+        ));
+        let tasks = [status, Task::Program(format!("blob-id {snapshot}"))];
         let [first, encode] = self.compare(snapshot, &tasks)?;
-        let first_row = Row::as_long("status, first run vs blob-id", &first, &encode);
-        Ok(vec![first_row.target(1.15), later_row])
+        let row = Row::as_long("status, first run vs blob-id", &first, &encode);
+        Ok(vec![row.target(1.15)])
     }
 
     /// Measures `publish --config` when the store is up to date. The snapshot has format version 1,
@@ -276,7 +270,7 @@ impl Bench {
 }
 
 /// Publishes `snapshot` and its list to the stores `peer-b` and `peer-c`, unless they have both.
-fn publish_to_peers(snapshot: &str, list: &List) -> Result<()> {
+pub(super) fn publish_to_peers(snapshot: &str, list: &List) -> Result<()> {
     fs::create_dir_all("peer-b")?;
     fs::create_dir_all("peer-c")?;
     let files = format!("{snapshot} --invalid-blobs={}", list.path);

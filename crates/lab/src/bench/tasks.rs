@@ -85,6 +85,8 @@ pub(super) enum Task {
     Publish(String),
     /// Reads the logs of a database, and computes their checksums.
     ReadWal(PathBuf),
+    /// Reads these files from start to end, one after the other.
+    ReadFiles(Vec<PathBuf>),
     /// Runs the hook for one boundary on this database, and reports the memory that it adds.
     HookMemory(PathBuf, Mode),
 }
@@ -95,6 +97,7 @@ fn run_program(arguments: &str, expected: Option<&str>) -> Result<Usage> {
     let mut command = Command::new(env::current_exe()?.with_file_name("blob-snapshot"));
     command.arg("--json").args(arguments.split(' '));
     let read_before = read_mib()?;
+    let disk_before = disk_mib()?;
     let usage = time(|| {
         let output = crate::output(&mut command)?;
         if let Some(expected) = expected {
@@ -105,6 +108,7 @@ fn run_program(arguments: &str, expected: Option<&str>) -> Result<Usage> {
     Ok(Usage {
         peak_mib: getrusage(UsageWho::RUSAGE_CHILDREN)?.max_rss() as f64 / 1024.0,
         read_mib: read_mib()? - read_before,
+        disk_mib: disk_mib()? - disk_before,
         ..usage
     })
 }
@@ -149,6 +153,7 @@ impl Task {
 
             // For the remaining tasks, the memory is this process's peak.
             Self::ReadWal(db) => time(|| logs::read_with_checksums(db)),
+            Self::ReadFiles(files) => read_files(files),
             Self::Nothing => time(|| Ok(())),
             Self::Open(db) => time(|| Ok(Database::open(db, &OpenOptions::default())?)),
             Self::Create(db) => create_snapshot(db, Framing::Sealed, OUTPUT),
@@ -194,6 +199,25 @@ fn peak_resident_mib() -> Result<f64> {
 /// All reads of this process and of the children that it has waited for.
 fn read_mib() -> Result<f64> {
     Ok(machine::proc_value("/proc/self/io", "rchar:")? / MIB)
+}
+
+/// Like [`read_mib`], but without the reads from the page cache.
+fn disk_mib() -> Result<f64> {
+    Ok(machine::proc_value("/proc/self/io", "read_bytes:")? / MIB)
+}
+
+fn read_files(files: &[PathBuf]) -> Result<Usage> {
+    let mut buffer = vec![0; 256 << 10];
+    let disk_before = disk_mib()?;
+    let usage = time(|| {
+        for path in files {
+            let mut file = File::open(path)?;
+            while file.read(&mut buffer)? > 0 {}
+        }
+        Ok(())
+    })?;
+    let disk_mib = disk_mib()? - disk_before;
+    Ok(Usage { disk_mib, ..usage })
 }
 
 /// Writes a snapshot of `db` to `output`, in format version 1 as released nodes do. The measured

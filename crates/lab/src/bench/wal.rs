@@ -28,9 +28,6 @@ const SLIVERS_PER_MIB: u64 = 16;
 /// time for the rows do not hide the time for the WAL.
 const SNAPSHOT_DIVISOR: u64 = 100;
 
-/// The default of `--wal-mib`.
-const WAL_MIB_PER_MILLION_ROWS: u64 = 1024;
-
 /// The measurements for one command.
 struct WalSamples {
     on_busy: Samples,
@@ -41,8 +38,7 @@ struct WalSamples {
 
 impl Bench {
     pub(super) fn wal(&self) -> Result<Vec<Row>> {
-        let default_mib = (self.rows * WAL_MIB_PER_MILLION_ROWS / 1_000_000).max(1);
-        let mib = self.wal_mib.unwrap_or(default_mib);
+        let mib = self.mib_or_default(self.wal_mib);
 
         let idle = &new_database("./idle", self.rows / SNAPSHOT_DIVISOR)?;
         let shards = 1;
@@ -122,7 +118,7 @@ fn publish_task(db: &str) -> Result<Task> {
 ///
 /// As on a node, RocksDB flushes the slivers, but cannot delete any WAL file: each file also has
 /// writes to a small column family, which is never flushed.
-fn fill_wal(path: &Path, mib: u64) -> Result<()> {
+pub(super) fn fill_wal(path: &Path, mib: u64) -> Result<()> {
     let mut options = Options::default();
     options.set_max_total_wal_size(u64::MAX);
     let shard = 0;

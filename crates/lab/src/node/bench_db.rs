@@ -9,14 +9,14 @@ use anyhow::{Context as _, Result, ensure};
 use node_tables::merge::{BlobInfoOperand, ChangeType, StoragePoolOperand, merge};
 use node_tables::{ColumnFamily, LATEST_HANDLED_EVENT_INDEX_KEY, NodeStatus};
 use rand::RngCore;
-use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter};
+use rocksdb::{IngestExternalFileOptions, Options, SstFileWriter, WriteBatch};
 use serde::Serialize;
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, PerTable, Table, TransactionDigest};
 use snapshot_store::merge::MergeFailures;
 use snapshot_store::options;
 
 use crate::event::{BlobObject, Storage};
-use crate::node::families::{self, Tuning};
+use crate::node::families::{self, METADATA, Tuning};
 use crate::node::make_db::{DATABASE, take_empty_dir};
 use crate::node::shards::ShardStatus;
 use crate::node::tables::{NodeDb, Tables};
@@ -34,6 +34,12 @@ const POOLED_PER_POOL: u64 = 50;
 
 /// One blob in this many is invalid.
 const BLOBS_PER_INVALID: u64 = 10_000;
+
+/// The size of a blob's metadata with 1,000 shards: two hashes of 32 bytes for each shard.
+pub(crate) const METADATA_BYTES: usize = 64_000;
+
+/// This gives files of about RocksDB's default size, 64 MiB.
+const METADATA_ROWS_PER_FILE: usize = 1024;
 
 /// A large node has more SST files than a process may open.
 const MAX_OPEN_FILES: i32 = 256;
@@ -335,6 +341,49 @@ pub fn add_shards(path: &Path, shards: u16, files: usize) -> Result<()> {
         Ok(())
     })?;
     Ok(crate::sync_file_system(path)?)
+}
+
+/// Stores metadata for the first `count` valid blobs of the closed database in `path`, which has
+/// none. Returns the SST files of the metadata.
+pub(crate) fn add_metadata(path: &Path, count: usize) -> Result<Vec<PathBuf>> {
+    let tables = Tables::open(path, Tuning::uncompacted())?;
+    let mut blobs = tables.blobs(|row| !row.is_invalid())?;
+    blobs.truncate(count);
+
+    // Hashes do not compress. A block has two rows, which must therefore differ.
+    let mut rng = crate::random(1, 0);
+    let values: [Vec<u8>; 2] = std::array::from_fn(|_| {
+        let mut value = vec![0; METADATA_BYTES];
+        rng.fill_bytes(&mut value);
+        value
+    });
+
+    let options = families::other_options(METADATA, tables.tuning);
+    let scratch = tempfile::tempdir_in(path)?;
+    let mut written = Vec::new();
+    for (number, blobs) in blobs.chunks(METADATA_ROWS_PER_FILE).enumerate() {
+        let file = scratch.path().join(format!("{number}.sst"));
+        let keys = blobs.iter().map(|blob_id| *blob_id.as_bytes());
+        write_sst(&file, &options, keys.zip(values.iter().cycle().cloned()))?;
+        written.push(file);
+    }
+    move_into(tables.database(), METADATA, written)?;
+
+    for blob_id in &blobs {
+        let mut batch = WriteBatch::default();
+        let operand = BlobInfoOperand::MarkMetadataStored(true);
+        tables.merge_aggregate(&mut batch, blob_id, &operand)?;
+        tables.write(batch)?;
+    }
+    tables.flush(tables.families())?;
+
+    let mut files = Vec::new();
+    for file in tables.database().live_files()? {
+        if file.column_family_name == METADATA {
+            files.push(path.join(file.name.trim_start_matches('/')));
+        }
+    }
+    Ok(files)
 }
 
 /// Runs `work` on a thread whose `fsync` and `fdatasync` do nothing. RocksDB syncs each file when
