@@ -10,18 +10,18 @@ use std::path::Path;
 use std::process::{self, Child, ChildStdout, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use clap::ValueEnum;
+use clap::{Args, ValueEnum};
 use node_tables::merge::ChangeType;
 use node_tables::{ColumnFamily, NodeStatus};
 use rocksdb::WriteBatch;
-use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
+use snapshot_format::{BlobId, Epoch, EventId, FormatVersion, ObjectId, TransactionDigest};
 
 use self::Action::{Flush, Wait, Write};
 use super::commands::Command;
 use super::judge::Violations;
 use super::node_writes::{
-    certify_new_blobs, has_metadata_flag, register_new_blobs, store_new_metadata, store_slivers,
-    upload_new_blobs,
+    certify_new_blobs, has_metadata_flag, pass_boundary, register_later_blob, register_new_blobs,
+    store_new_metadata, store_slivers, upload_new_blobs,
 };
 use super::supervise::{Exit, Fault, Run, THIS_BINARY};
 use super::syscalls::Class;
@@ -53,6 +53,8 @@ pub(crate) enum Action {
     Upload,
     /// Certifies those blobs, unless the node has handled these events.
     Certify,
+    /// Registers one more blob, unless the node has handled this event.
+    RegisterLater,
     /// Ends a recovery.
     Activate,
     /// Flushes all memtables.
@@ -69,6 +71,17 @@ pub(crate) enum Action {
     FlushMetadataDeletion,
     /// Prints `ready`, and waits for a line or the end of standard input.
     Wait,
+}
+
+/// The epoch boundary that a node passes after its actions.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct BoundaryOptions {
+    /// Start this epoch after the actions, and write its snapshot
+    #[arg(long, value_name = "EPOCH")]
+    boundary: Option<u32>,
+    /// The format version of that snapshot
+    #[arg(long, value_name = "N", default_value_t = 1)]
+    format_version: u32,
 }
 
 /// The script of a node that runs concurrently with a reader.
@@ -283,7 +296,11 @@ impl Node {
 }
 
 /// Runs a node in this process: opens the database, does `actions` in this order, and closes it.
-pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
+pub(crate) fn run_node(
+    database: &Path,
+    actions: &[Action],
+    options: BoundaryOptions,
+) -> Result<()> {
     let mut tables = Tables::open(database, Tuning::default())?;
     for action in actions {
         match action {
@@ -297,6 +314,7 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
             Action::Register => register_new_blobs(&mut tables)?,
             Action::Upload => upload_new_blobs(&mut tables)?,
             Action::Certify => certify_new_blobs(&mut tables)?,
+            Action::RegisterLater => register_later_blob(&mut tables)?,
             Action::Activate => tables.set_status(NodeStatus::Active)?,
             Flush => tables.flush(tables.families())?,
             Action::FlushObjects => tables.flush([ColumnFamily::PerObjectBlobInfo.name()])?,
@@ -320,7 +338,13 @@ pub(crate) fn run_node(database: &Path, actions: &[Action]) -> Result<()> {
             }
         }
     }
-    Ok(())
+
+    let Some(epoch) = options.boundary else {
+        return Ok(());
+    };
+    let version = FormatVersion::from_number(options.format_version);
+    let version = version.context("the format version is unknown")?;
+    pass_boundary(&tables, Epoch(epoch), version)
 }
 
 /// Deletes a blob's metadata together with its aggregate row, as garbage collection does.

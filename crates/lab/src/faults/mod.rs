@@ -79,6 +79,8 @@ enum Part {
     Node {
         database: PathBuf,
         actions: Vec<interleave::Action>,
+        #[command(flatten)]
+        boundary: interleave::BoundaryOptions,
     },
 }
 
@@ -99,7 +101,11 @@ fn run(cli: Cli) -> Result<bool> {
             program,
         }) => watch(&below, kind, at, &program)?,
         Some(Part::Launch { calls, program }) => supervise::launch(&calls, &program)?,
-        Some(Part::Node { database, actions }) => interleave::run_node(&database, &actions)?,
+        Some(Part::Node {
+            database,
+            actions,
+            boundary,
+        }) => interleave::run_node(&database, &actions, boundary)?,
     }
     Ok(true)
 }

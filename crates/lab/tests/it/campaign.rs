@@ -25,9 +25,9 @@ const FORGETFUL: &str = r#"#!/bin/sh
 [ "$1" != restore ] || rm -f db/*.log
 "#;
 
-/// A program whose repair does not say how to find lost metadata.
+/// A program whose repair with `COMMAND` does not say how to find lost metadata.
 const RETICENT: &str = r#"#!/bin/sh
-[ "$1" = bootstrap ] || exec "$REAL" "$@"
+[ "$1" = COMMAND ] || exec "$REAL" "$@"
 result=$("$REAL" "$@") || exit
 echo "$result" | sed 's/^next:.*/next: start the node/'
 "#;
@@ -150,13 +150,21 @@ fn node_can_still_start_after_random_sequences_of_commands() {
     let output = campaign(&real(), &["sequences", count]);
     let text = text(&output);
     assert_eq!(output.status.code(), Some(0), "{text}");
-    assert!(text.contains("led to a complete repair"), "{text}");
+    // The sample must reach each reason for a repair.
+    for reason in [
+        "a message about damage",
+        "the verdict `differs`",
+        "but the manual",
+    ] {
+        let ending = format!("{reason} led to a complete repair");
+        assert!(text.contains(&ending), "{text}");
+    }
 }
 
 #[test]
 fn random_sequences_detect_a_repair_that_hides_lost_metadata() {
     let dir = tempfile::tempdir().unwrap();
-    let program = script(dir.path(), RETICENT);
+    let program = script(dir.path(), &RETICENT.replace("COMMAND", "bootstrap"));
     let output = campaign(&program, &["sequences", "--count=4"]);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let text = text(&output);
@@ -164,6 +172,31 @@ fn random_sequences_detect_a_repair_that_hides_lost_metadata() {
         text.contains("AdviceLeadsToRepair: no command has shown"),
         "{text}"
     );
+}
+
+#[test]
+fn random_sequences_detect_hidden_metadata_after_the_verdict_differs() {
+    let dir = tempfile::tempdir().unwrap();
+    let program = script(dir.path(), &RETICENT.replace("COMMAND", "bootstrap"));
+    // This seed loses whole uploads, which no command sees before the boundary.
+    let output = campaign(&program, &["sequences", "--seed=12", "--count=1"]);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let text = text(&output);
+    let fault = "lacks its metadata (reason for the repair: Differs)";
+    assert!(text.contains(fault), "{text}");
+    assert!(text.contains("$ pass a boundary"), "{text}");
+}
+
+#[test]
+fn random_sequences_detect_hidden_metadata_after_a_repair_without_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let program = script(dir.path(), &RETICENT.replace("COMMAND", "restore"));
+    // This seed installs the tables of another node, whose blobs have no metadata here.
+    let output = campaign(&program, &["sequences", "--seed=9", "--count=1"]);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let text = text(&output);
+    let fault = "RepairShowsLostMetadata: no command has shown";
+    assert!(text.contains(fault), "{text}");
 }
 
 #[test]

@@ -1,27 +1,25 @@
-//! The last steps of a random sequence, its *incident*: the node accepts new blobs, one of its logs
-//! is corrupted or deleted, and the node may start before anyone looks. An operator then follows
-//! the messages, and this module checks where they have led.
+//! The last steps of a random sequence, its *incident*: the node accepts new blobs, and one of its
+//! logs is corrupted or deleted. The node may start, or even pass an epoch boundary, before anyone
+//! looks. An operator then follows the messages, and this module checks where they have led.
+//!
+//! Every incident ends with a repair. If no command shows the damage, the operator repairs the
+//! database anyway, as one might for an unrelated reason.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
-use snapshot_format::Epoch;
-use snapshot_store::Db;
 
-use super::observe::{
-    blobs_without_metadata, find_false_flag, intact_slivers, open_copy, read_slivers,
-};
-use super::operator::{Look, Operator};
+use super::observe::{Metadata, intact_slivers, open_copy, read_slivers};
+use super::operator::{Look, Message, Operator};
+use super::peers::Networks;
 use super::play::{corrupt_log, logs_with_records};
 use super::step::choose;
-use crate::faults::node_writes::NEW_BLOBS;
 use crate::faults::supervise::{Exit, THIS_BINARY};
 use crate::faults::worker::Worker;
-use crate::node::families::{METADATA, db_options};
 
 /// The actions of `fault-injection node` that end a log, and keep it in use. The empty action
 /// continues the same log.
@@ -33,96 +31,150 @@ const PARTIAL_FLUSHES: [&str; 5] = [
     "flush-tables",
 ];
 
+/// The commands with which the operator looks for damage. After a boundary they run in this order,
+/// because the alert of `status` is what makes an operator look then.
+const LOOKS: [Look; 3] = [Look::Status, Look::CheckFiles, Look::Check];
+
+/// The share of incidents that lose *whole uploads*: one log has all writes of the new blobs, and
+/// is deleted. No other log contradicts that loss, so often only a snapshot shows it. Independent
+/// choices would rarely produce this case.
+const SHARE_OF_WHOLE_UPLOADS: f64 = 0.3;
+
+const FORGOTTEN_ALARM: &str = "`status` has raised an alarm, but no command repeats it";
+
 #[derive(Debug)]
 pub(super) struct Incident {
     /// The node's actions before the damage, as arguments of `fault-injection node`.
     actions: Vec<&'static str>,
-    /// Selects one of the logs.
+    /// Selects one of the logs, of which 0 is the oldest.
     log_choice: usize,
     /// Whether that log is deleted, instead of corrupted.
     is_deleted: bool,
     /// Whether the timer of `status` runs right after the damage. Nobody reads its output.
     timer_runs: bool,
-    /// Whether the node then starts before the operator looks.
-    node_starts_first: bool,
-    /// The commands that the operator tries, until one shows damage.
+    first_look: FirstLook,
+    /// The commands that the operator tries before the boundary, until one shows damage.
     looks: [Look; 3],
 }
 
+/// When the operator first examines the damaged node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FirstLook {
+    BeforeStart,
+    AfterStart,
+    AfterBoundary,
+}
+
+/// Why the operator repairs the database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reason {
+    /// A command has failed or has mentioned damage, with another verdict than `differs`.
+    Alarm,
+    /// `status` has found that the node differs from its peers.
+    Differs,
+    /// No command has shown the damage, even after a boundary.
+    Unrelated,
+}
+
 pub(super) enum Ending {
-    Repaired,
-    /// No command has seen the damage.
-    Unseen {
-        /// Whether the node has lost the metadata of a new blob.
-        lacks_metadata: bool,
-    },
-    /// The messages have not led to a complete repair, for this reason.
+    Repaired(Reason),
+    /// The messages have not led to a complete repair, for this cause.
     Misled(String),
 }
 
 impl Incident {
     pub(super) fn of_seed(seed: u64) -> Self {
+        use FirstLook::{AfterBoundary, AfterStart, BeforeStart};
+
         // The other steps use stream 0.
         let rng = &mut crate::random(seed, 1);
+        let loses_whole_uploads = rng.random_bool(SHARE_OF_WHOLE_UPLOADS);
 
-        // Each of the blobs' three writes may be in its own log. The slivers of `store` make each
-        // log long enough to have intact records on both sides of a corruption.
+        // Otherwise, each of the blobs' three writes may be in its own log. The slivers of `store`
+        // make each log long enough to have intact records on both sides of a corruption.
         let mut actions = vec!["store", "register", "store"];
         for write in ["upload", "certify"] {
-            actions.extend([choose(rng, &PARTIAL_FLUSHES), write, "store"]);
+            if !loses_whole_uploads {
+                actions.push(choose(rng, &PARTIAL_FLUSHES));
+            }
+            actions.extend([write, "store"]);
         }
+        actions.extend([choose(rng, &PARTIAL_FLUSHES), "register-later", "store"]);
         actions.retain(|action| !action.is_empty());
 
-        let mut looks = [Look::Status, Look::CheckFiles, Look::Check];
+        let mut looks = LOOKS;
         looks.shuffle(rng);
-        Self {
+        let incident = Self {
             actions,
-            log_choice: rng.random_range(0..6),
+            // Each number of logs, from 1 to 4, divides 12.
+            log_choice: rng.random_range(0..12),
             is_deleted: rng.random(),
             timer_runs: rng.random_bool(0.25),
-            node_starts_first: rng.random(),
+            first_look: choose(rng, &[BeforeStart, BeforeStart, AfterStart, AfterBoundary]),
             looks,
+        };
+        if !loses_whole_uploads {
+            return incident;
+        }
+        Self {
+            log_choice: 0,
+            is_deleted: true,
+            first_look: choose(rng, &[BeforeStart, AfterStart, AfterBoundary]),
+            ..incident
         }
     }
 
     /// Plays the incident on a database on which a node starts.
-    pub(super) fn play(&self, worker: &Worker<'_>, is_verbose: bool) -> Result<Ending> {
+    pub(super) fn play(
+        &self,
+        worker: &Worker<'_>,
+        networks: &Networks,
+        is_verbose: bool,
+    ) -> Result<Ending> {
         if is_verbose {
             println!("{self:?}");
         }
-        let damaged_log = self.lose_writes(worker)?;
-        let mut operator = Operator::new(worker, is_verbose)?;
+        let network = networks.of(&worker.case_dir().join("db"))?;
+        let mut operator = Operator::new(worker, network, is_verbose)?;
 
-        let has_timer_seen_damage = self.timer_runs && operator.look(Look::Status)?.is_some();
-        if self.node_starts_first {
+        self.accept_blobs(worker)?;
+        // The timer has run while the node was intact. The state that it saves must hide nothing.
+        operator.look(Look::Status)?;
+        let damaged_log = self.damage_log(worker)?;
+        let has_timer_alarm = self.timer_runs && operator.find_alarm(&[Look::Status])?.is_some();
+
+        if self.first_look == FirstLook::AfterStart {
             operator.start_node()?;
         }
-        // A start may already have dropped the later logs, which is not the messages' fault.
-        let slivers = intact_slivers(worker, |file| file == damaged_log.as_path())?;
-
-        for look in self.looks {
-            if let Some(message) = operator.look(look)? {
-                operator.follow(message)?;
-                return judge_repair(worker, &mut operator, &slivers);
+        if self.first_look != FirstLook::AfterBoundary {
+            if let Some(alarm) = operator.find_alarm(&self.looks)? {
+                return repair(worker, &mut operator, Some(alarm), &damaged_log);
+            }
+            if has_timer_alarm {
+                return Ok(misled(FORGOTTEN_ALARM, &operator));
+            }
+            if !self.is_deleted && self.first_look == FirstLook::BeforeStart {
+                return Ok(misled("no command sees the corrupt log", &operator));
             }
         }
-        if has_timer_seen_damage {
-            let cause = "`status` has seen the damage, but no command shows it after the start";
-            return Ok(Ending::Misled(cause.to_owned()));
+
+        operator.pass_boundary()?;
+        let alarm = operator.find_alarm(&LOOKS)?;
+        if alarm.is_none() && has_timer_alarm {
+            return Ok(misled(FORGOTTEN_ALARM, &operator));
         }
-        if !self.is_deleted && !self.node_starts_first {
-            return Ok(Ending::Misled("no command sees the corrupt log".to_owned()));
-        }
-        let lacks_metadata = lacks_new_metadata(worker)?;
-        Ok(Ending::Unseen { lacks_metadata })
+        repair(worker, &mut operator, alarm, &damaged_log)
     }
 
-    /// Runs the node, and damages one of its logs. Returns the path of that log.
-    fn lose_writes(&self, worker: &Worker<'_>) -> Result<PathBuf> {
+    fn accept_blobs(&self, worker: &Worker<'_>) -> Result<()> {
         let arguments = format!("node db {}", self.actions.join(" "));
         let run = worker.run(THIS_BINARY.as_ref(), &arguments)?;
         ensure!(run.exit == Exit::Code(0), run.exit_summary());
+        Ok(())
+    }
 
+    /// Damages one of the node's logs, and returns its path.
+    fn damage_log(&self, worker: &Worker<'_>) -> Result<PathBuf> {
         let mut logs = logs_with_records(&worker.case_dir().join("db"))?;
         let log = logs.swap_remove(self.log_choice % logs.len());
         if self.is_deleted {
@@ -134,61 +186,71 @@ impl Incident {
     }
 }
 
-/// Checks the database that the `operator` has left. It must have the `intact_slivers`.
-fn judge_repair(
+fn misled(cause: &str, operator: &Operator<'_>) -> Ending {
+    Ending::Misled(format!("{cause}\n{}", operator.transcript))
+}
+
+/// Lets the `operator` follow the `alarm`, or else the manual, and checks the result.
+fn repair(
     worker: &Worker<'_>,
     operator: &mut Operator<'_>,
-    intact_slivers: &BTreeSet<u64>,
+    alarm: Option<Message>,
+    damaged_log: &Path,
 ) -> Result<Ending> {
+    // A start may already have dropped the later logs, which is not the messages' fault.
+    let slivers = intact_slivers(worker, |file| file == damaged_log)?;
+
+    let (reason, first_message) = match alarm {
+        Some(alarm) if alarm.is_differs() => (Reason::Differs, alarm),
+        Some(alarm) => (Reason::Alarm, alarm),
+        None => (Reason::Unrelated, operator.start_repair()?),
+    };
+    operator.follow(first_message)?;
+
     // A node that fails to start, or has a row that cannot be read, is a violation too.
-    let fault = match find_fault(worker, operator, intact_slivers) {
-        Ok(None) => return Ok(Ending::Repaired),
+    let fault = match find_fault(worker, operator, &slivers) {
+        Ok(None) => return Ok(Ending::Repaired(reason)),
         Ok(Some(fault)) => fault,
         Err(error) => format!("{error:#}"),
     };
-    Ok(Ending::Misled(format!("{fault}\n{}", operator.transcript)))
+    Ok(misled(
+        &format!("{fault} (reason for the repair: {reason:?})"),
+        operator,
+    ))
 }
 
+/// Checks the database that the `operator` has left. It must have the `intact_slivers`.
 fn find_fault(
     worker: &Worker<'_>,
     operator: &mut Operator<'_>,
     intact_slivers: &BTreeSet<u64>,
 ) -> Result<Option<String>> {
+    if !operator.has_repaired {
+        return Ok(Some("the messages have led to no repair".to_owned()));
+    }
+
     let node = open_copy(worker)?;
     node.count_rows()?;
     if !read_slivers(&node)?.is_superset(intact_slivers) {
         return Ok(Some("intact slivers are gone".to_owned()));
     }
-    if let Some(false_flag) = find_false_flag(&node)? {
-        return Ok(Some(false_flag));
+    let metadata = Metadata::read(worker, &node)?;
+    if metadata.wrong_flag.is_some() {
+        return Ok(metadata.wrong_flag);
     }
-
-    // This is the latest epoch of the fixtures, so these blobs have not expired for any database.
-    let epoch = Epoch(worker.fixtures.restored_epoch);
-    for blob_id in blobs_without_metadata(&node, |row| row.is_certified_at(epoch))? {
-        if !operator.listed_blobs.contains(&blob_id) {
-            return Ok(Some(format!(
-                "no command has shown that {blob_id} lacks its metadata"
-            )));
-        }
+    if let Some(hidden_loss) = metadata.find_hidden_loss(&operator.listed_blobs) {
+        return Ok(Some(hidden_loss));
     }
 
     if !operator.does_status_pass()? {
         return Ok(Some("`status` still fails".to_owned()));
     }
-    Ok(None)
-}
-
-/// Whether the metadata of a new blob is lost. Only that column family is opened, because the
-/// others may keep a node from starting.
-fn lacks_new_metadata(worker: &Worker<'_>) -> Result<bool> {
-    let db = worker.case_dir().join("db");
-    let db = Db::open_cf_for_read_only(&db_options(), db, [METADATA], false)?;
-    let metadata = db.cf_handle(METADATA).context("there is no metadata")?;
-    for blob_id in NEW_BLOBS {
-        if db.get_cf(metadata, blob_id)?.is_none() {
-            return Ok(true);
-        }
+    if operator.has_passed_boundary {
+        return Ok(None);
     }
-    Ok(false)
+    operator.pass_boundary()?;
+    if !operator.does_status_pass()? {
+        return Ok(Some("`status` fails after the next boundary".to_owned()));
+    }
+    Ok(None)
 }

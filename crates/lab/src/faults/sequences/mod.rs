@@ -6,12 +6,14 @@
 //! - `observe` examines the database after each step, with RocksDB and `blob-snapshot`.
 //! - `advice` finds error messages that tell the operator to discard a usable database.
 //! - `incident` ends a sequence with lost writes, and `operator` follows the messages about them.
+//! - `peers` publishes the snapshots of healthy nodes, with which that operator compares the node.
 //! - `rules` decides whether a step has broken a rule, such as "no sliver is lost".
 
 mod advice;
 mod incident;
 mod observe;
 mod operator;
+mod peers;
 mod play;
 mod rules;
 mod step;
@@ -25,7 +27,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result};
 use clap::Args;
 
-use self::incident::{Ending, Incident};
+use self::incident::{Ending, Incident, Reason};
 use self::play::{Player, Setup};
 use self::rules::Rule;
 use super::fixtures::Fixtures;
@@ -55,11 +57,7 @@ enum Played {
     Broke(Rule),
     /// The steps have left no node that starts, so there was no incident.
     WithoutIncident,
-    Repaired,
-    /// No command could see the damage of the incident.
-    Unseen {
-        lacks_metadata: bool,
-    },
+    Repaired(Reason),
 }
 
 impl Played {
@@ -67,11 +65,14 @@ impl Played {
         match self {
             Self::Broke(rule) => format!("broke the rule {rule:?}"),
             Self::WithoutIncident => "ended without a node that could lose writes".to_owned(),
-            Self::Repaired => "lost writes, and the messages led to a complete repair".to_owned(),
-            Self::Unseen { lacks_metadata } => format!(
-                "lost writes that no command could see, {} metadata of certified blobs",
-                if lacks_metadata { "with" } else { "without" }
-            ),
+            Self::Repaired(reason) => {
+                let cause = match reason {
+                    Reason::Alarm => "a message about damage",
+                    Reason::Differs => "the verdict `differs`",
+                    Reason::Unrelated => "no command saw that, but the manual",
+                };
+                format!("lost writes, and {cause} led to a complete repair")
+            }
         }
     }
 }
@@ -134,6 +135,10 @@ fn play_seed(worker: &Worker<'_>, setup: &Setup, seed: u64, is_verbose: bool) ->
         if let Some((rule, details)) = rules::judge(step, run.as_ref(), &before, &after) {
             return Ok(violation(rule, &details, &&steps[..=number], seed));
         }
+        if let Some(details) = rules::judge_metadata(worker, step, run.as_ref(), &before, &after)? {
+            let rule = Rule::RepairShowsLostMetadata;
+            return Ok(violation(rule, &details, &&steps[..=number], seed));
+        }
         before = after;
     }
 
@@ -141,9 +146,8 @@ fn play_seed(worker: &Worker<'_>, setup: &Setup, seed: u64, is_verbose: bool) ->
         return Ok(Played::WithoutIncident);
     }
     let incident = Incident::of_seed(seed);
-    Ok(match incident.play(worker, is_verbose)? {
-        Ending::Repaired => Played::Repaired,
-        Ending::Unseen { lacks_metadata } => Played::Unseen { lacks_metadata },
+    Ok(match incident.play(worker, &setup.networks, is_verbose)? {
+        Ending::Repaired(reason) => Played::Repaired(reason),
         Ending::Misled(details) => violation(
             Rule::AdviceLeadsToRepair,
             &details,

@@ -9,9 +9,9 @@ use std::process::Command;
 use std::{fs, io};
 
 use anyhow::{Context as _, Result, ensure};
-use node_tables::{BlobInfo, NodeStatus};
+use node_tables::NodeStatus;
 use rocksdb::IteratorMode;
-use snapshot_format::BlobId;
+use snapshot_format::{BlobId, Epoch};
 use snapshot_store::Db;
 
 use crate::faults::node_writes::has_metadata_flag;
@@ -90,11 +90,17 @@ pub(super) fn run_blob_snapshot(worker: &Worker<'_>, arguments: &str) -> Result<
     Ok(Err(String::from_utf8_lossy(&printed).trim().to_owned()))
 }
 
-/// Starts a node on a copy of the database, and returns a hash of each of its slivers.
-pub(super) fn start_node(worker: &Worker<'_>) -> Outcome<BTreeSet<u64>> {
-    open_copy(worker)
-        .and_then(|node| read_slivers(&node))
-        .map_err(|error| format!("{error:#}"))
+/// Starts a node on a copy of the database. Returns a hash of each of its slivers, and the state of
+/// its metadata. Only the latter needs readable blob info tables.
+pub(super) fn start_node(worker: &Worker<'_>) -> (Outcome<BTreeSet<u64>>, Outcome<Metadata>) {
+    let describe = |error: anyhow::Error| format!("{error:#}");
+    match open_copy(worker).map_err(describe) {
+        Ok(node) => (
+            read_slivers(&node).map_err(describe),
+            Metadata::read(worker, &node).map_err(describe),
+        ),
+        Err(cause) => (Err(cause.clone()), Err(cause)),
+    }
 }
 
 /// The hashes of the slivers that a repair must keep: all slivers that RocksDB finds without the
@@ -136,28 +142,50 @@ pub(super) fn find_obstacle_to_recovery(worker: &Worker<'_>) -> Result<Option<St
             return Ok(Some(format!("shard {shard} counts as filled")));
         }
     }
-    find_false_flag(&node)
+    Ok(Metadata::read(worker, &node)?.wrong_flag)
 }
 
-/// Describes a blob whose flag `is_metadata_stored` claims metadata that the node lacks.
-pub(super) fn find_false_flag(node: &Tables) -> Result<Option<String>> {
-    let blobs = blobs_without_metadata(node, has_metadata_flag)?;
-    let describe = |blob_id| format!("the metadata of {blob_id} counts as stored");
-    Ok(blobs.first().map(describe))
+/// The result of comparing a node's `aggregate_blob_info` with its column family `metadata`.
+#[derive(Clone, Default)]
+pub(super) struct Metadata {
+    /// Describes the first blob whose flag `is_metadata_stored` is wrong.
+    pub(super) wrong_flag: Option<String>,
+    /// The certified blobs that have no metadata.
+    missing: BTreeSet<BlobId>,
 }
 
-/// The blobs that have no metadata, out of those whose aggregate rows satisfy `predicate`.
-pub(super) fn blobs_without_metadata(
-    node: &Tables,
-    predicate: impl Fn(&BlobInfo) -> bool,
-) -> Result<Vec<BlobId>> {
-    let mut blobs = Vec::new();
-    for blob_id in node.blobs(predicate)? {
-        if node.get(METADATA, blob_id.as_ref())?.is_none() {
-            blobs.push(blob_id);
-        }
+impl Metadata {
+    pub(super) fn read(worker: &Worker<'_>, node: &Tables) -> Result<Self> {
+        // This is the latest epoch of the fixtures. Garbage collection has removed the objects
+        // that expire at a later boundary, if the node has passed one.
+        let epoch = Epoch(worker.fixtures.restored_epoch);
+
+        let mut found = Self::default();
+        node.aggregates(|blob_id, row| {
+            // The row of an invalid blob has no flag.
+            if row.is_invalid() {
+                return Ok(());
+            }
+            let is_stored = node.get(METADATA, blob_id.as_ref())?.is_some();
+            if has_metadata_flag(&row) != is_stored && found.wrong_flag.is_none() {
+                let claim = if is_stored { "missing" } else { "stored" };
+                found.wrong_flag = Some(format!("the metadata of {blob_id} counts as {claim}"));
+            }
+            if !is_stored && row.is_certified_at(epoch) {
+                found.missing.insert(blob_id);
+            }
+            Ok(())
+        })?;
+        Ok(found)
     }
-    Ok(blobs)
+
+    /// Describes a certified blob without metadata that is not among the `shown` blobs.
+    pub(super) fn find_hidden_loss(&self, shown: &BTreeSet<BlobId>) -> Option<String> {
+        let blob_id = self.missing.difference(shown).next()?;
+        Some(format!(
+            "no command has shown that {blob_id} lacks its metadata"
+        ))
+    }
 }
 
 pub(super) fn read_slivers(node: &Tables) -> Result<BTreeSet<u64>> {

@@ -3,28 +3,33 @@
 //! After each message, the operator starts the node unless that message forbids it, and then runs
 //! the command that the message prints, or the procedure that it names. The operator also knows
 //! that a dry run which passes is to be repeated without `--dry-run`.
+//!
+//! All runs of `status` in a sequence share one state directory, as the runs of its timer do.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use snapshot_format::BlobId;
-use snapshot_store::restore::last_restore;
 
-use crate::faults::fixtures::Fixtures;
+use super::peers::{CATCH_UP, Network};
 use crate::faults::supervise::THIS_BINARY;
 use crate::faults::worker::Worker;
 
-/// The operator's configuration, peers and state, relative to the directory of the case.
+/// The operator's configuration and peers, relative to the directory of the case.
 const HOME: &str = "../operator";
 const CONFIG: &str = "../operator/node.yaml";
+
+/// The stores of the peers, in [`HOME`]. It takes two to outvote the node.
+const PEERS: [&str; 2] = ["peer-b", "peer-c"];
 
 /// The operator gives up after this many messages, because the advice goes in circles.
 const MAX_MESSAGES: usize = 8;
 
-/// A message with one of these phrases shows damage, whether or not it gives the right advice.
+/// A message with one of these phrases alarms the operator, even if its command passes.
 const DAMAGE_PHRASES: [&str; 7] = [
     ".log is corrupt",
     "has a corrupt record",
@@ -35,13 +40,18 @@ const DAMAGE_PHRASES: [&str; 7] = [
     " violation",
 ];
 
-/// The procedures of `docs/recovery.md`, each with the options of its first command.
-const PROCEDURES: [(&str, &str); 2] = [
+/// The options of the first command of the manual's repair.
+const REPAIR_OPTIONS: &str = "--replace-tables --keep-old --dry-run";
+
+/// The procedures that messages cite, each with the options of its first command. The last two are
+/// in the manual of release 0.14.0, so that its binary is tested with its own procedures.
+const PROCEDURES: [(&str, &str); 3] = [
+    ("Repair a database", REPAIR_OPTIONS),
     (
         "A damaged WAL",
         "--replace-tables --keep-old --wal-recovery point-in-time --dry-run",
     ),
-    ("Wrong tables", "--replace-tables --keep-old --dry-run"),
+    ("Wrong tables", REPAIR_OPTIONS),
 ];
 
 /// A command with which the operator examines the node.
@@ -57,29 +67,17 @@ pub(super) struct Message {
     /// The command's arguments.
     arguments: Vec<String>,
     has_passed: bool,
+    /// The output without the `listed_blobs`.
     text: String,
-}
-
-/// Adds the stores `a-peer` and `b-peer` to the fixtures, with the snapshots of nodes A and B.
-pub(super) fn publish_snapshots(fixtures: &Fixtures) -> Result<()> {
-    for store in ["a-peer", "b-peer"] {
-        fs::create_dir(fixtures.dir.join(store))?;
-    }
-    for arguments in [
-        "invalid-blobs checkpoint --all -o a.list",
-        "publish a.counted --invalid-blobs a.list --n-shards 10 --to a-peer",
-        "publish b.v2 --n-shards 10 --to b-peer",
-    ] {
-        let mut command = Command::new(&fixtures.blob_snapshot);
-        command.args(arguments.split(' '));
-        crate::output(command.current_dir(&fixtures.dir))?;
-    }
-    Ok(())
+    listed_blobs: BTreeSet<BlobId>,
 }
 
 pub(super) struct Operator<'a> {
     worker: &'a Worker<'a>,
+    network: &'a Network,
     is_verbose: bool,
+    pub(super) has_passed_boundary: bool,
+    pub(super) has_repaired: bool,
     /// The commands and their output so far.
     pub(super) transcript: String,
     /// The blob IDs that a command has listed.
@@ -87,45 +85,70 @@ pub(super) struct Operator<'a> {
 }
 
 impl<'a> Operator<'a> {
-    /// Configures the node, with a peer from the network that its tables are from.
-    pub(super) fn new(worker: &'a Worker<'a>, is_verbose: bool) -> Result<Self> {
+    /// Configures the node, with peers from `network`.
+    pub(super) fn new(
+        worker: &'a Worker<'a>,
+        network: &'a Network,
+        is_verbose: bool,
+    ) -> Result<Self> {
         let case = worker.case_dir();
-        let db = case.join("db");
-        let restored = last_restore(&db)?;
-        let has_tables_of_b =
-            restored.is_some_and(|record| record.epoch.0 == worker.fixtures.restored_epoch);
-        let store = if has_tables_of_b { "b-peer" } else { "a-peer" };
-        let store = worker.fixtures.dir.join(store).canonicalize()?;
-
         let home = case.join(HOME);
         crate::remove(&home)?;
         fs::create_dir(&home)?;
-        let config = format!("storage_path: {}\n", db.display());
+        let home = home.canonicalize()?;
+        let config = format!("storage_path: {}\n", case.join("db").display());
         fs::write(case.join(CONFIG), config)?;
-        let peers = home.join("blob-snapshot-peers");
-        fs::write(&peers, format!("{}\n", store.display()))?;
-        // The umask must not matter: a peers file that everyone may write to is refused.
-        fs::set_permissions(peers, Permissions::from_mode(0o644))?;
 
-        Ok(Self {
+        let stores = PEERS.map(|peer| home.join(peer).display().to_string());
+        let peers_file = home.join("blob-snapshot-peers");
+        fs::write(&peers_file, stores.join("\n"))?;
+        // The umask must not matter: a peers file that everyone may write to is refused.
+        fs::set_permissions(peers_file, Permissions::from_mode(0o644))?;
+
+        let operator = Self {
             worker,
+            network,
             is_verbose,
+            has_passed_boundary: false,
+            has_repaired: false,
             transcript: String::new(),
             listed_blobs: BTreeSet::new(),
-        })
+        };
+        operator.give_peers(&network.store)?;
+        Ok(operator)
     }
 
-    /// Runs the command `look`, and returns its output if that shows damage.
-    pub(super) fn look(&mut self, look: Look) -> Result<Option<Message>> {
-        let message = self.run_look(look)?;
-        let shows_damage = DAMAGE_PHRASES
-            .iter()
-            .any(|phrase| message.text.contains(phrase));
-        Ok(shows_damage.then_some(message))
+    /// Replaces the store of each peer with a copy of `store`.
+    fn give_peers(&self, store: &Path) -> Result<()> {
+        for peer in PEERS {
+            let path = self.worker.case_dir().join(HOME).join(peer);
+            crate::remove(&path)?;
+            crate::copy(store, &path, |_| false)?;
+        }
+        Ok(())
+    }
+
+    /// Runs the commands `looks` until one fails or mentions damage, and returns its output.
+    pub(super) fn find_alarm(&mut self, looks: &[Look]) -> Result<Option<Message>> {
+        for &look in looks {
+            let message = self.look(look)?;
+            let mentions_damage = DAMAGE_PHRASES
+                .iter()
+                .any(|phrase| message.text.contains(phrase));
+            if !message.has_passed || mentions_damage {
+                return Ok(Some(message));
+            }
+        }
+        Ok(None)
     }
 
     pub(super) fn does_status_pass(&mut self) -> Result<bool> {
-        Ok(self.run_look(Look::Status)?.has_passed)
+        Ok(self.look(Look::Status)?.has_passed)
+    }
+
+    /// Starts the manual's repair without having been told to, and returns its first message.
+    pub(super) fn start_repair(&mut self) -> Result<Message> {
+        self.run(bootstrap_with(REPAIR_OPTIONS)?)
     }
 
     /// Does what `message` says, and what the messages after it say.
@@ -150,15 +173,26 @@ impl<'a> Operator<'a> {
 
     /// Runs the node until it has replayed the events that it lacks. The start may fail.
     pub(super) fn start_node(&mut self) -> Result<()> {
-        let arguments = "node db register certify activate";
+        self.run_node("start the node", &format!("node db {CATCH_UP}"))
+    }
+
+    /// Starts the next epoch. The peers publish its snapshot, and the node writes its own, unless
+    /// the node fails.
+    pub(super) fn pass_boundary(&mut self) -> Result<()> {
+        self.has_passed_boundary = true;
+        self.give_peers(&self.network.store_after_boundary)?;
+        self.run_node("pass a boundary", &self.network.node_passing_boundary())
+    }
+
+    fn run_node(&mut self, purpose: &str, arguments: &str) -> Result<()> {
         let run = self.worker.run(THIS_BINARY.as_ref(), arguments)?;
-        self.record(&format!("$ start the node\n{}\n", run.exit_summary()));
+        self.record(&format!("$ {purpose}\n{}\n", run.exit_summary()));
         Ok(())
     }
 
-    fn run_look(&mut self, look: Look) -> Result<Message> {
+    pub(super) fn look(&mut self, look: Look) -> Result<Message> {
         let arguments = match look {
-            Look::Status => &format!("status --config {CONFIG} --state {HOME}/state --n-shards 10"),
+            Look::Status => &format!("status --config {CONFIG} --state ../state --n-shards 10"),
             Look::CheckFiles => "check db --files",
             Look::Check => "check db",
         };
@@ -166,26 +200,13 @@ impl<'a> Operator<'a> {
     }
 
     fn run(&mut self, arguments: Vec<String>) -> Result<Message> {
-        let output = Command::new(&self.worker.fixtures.blob_snapshot)
-            .args(&arguments)
-            .current_dir(self.worker.case_dir())
-            .output()?;
-
-        let mut text = String::from_utf8_lossy(&output.stderr).into_owned();
-        for line in String::from_utf8_lossy(&output.stdout).lines() {
-            if let Ok(blob_id) = line.parse() {
-                self.listed_blobs.insert(blob_id);
-            } else {
-                text += line;
-                text += "\n";
-            }
-        }
-        self.record(&format!("$ {}\n{text}", arguments.join(" ")));
-        Ok(Message {
-            arguments,
-            has_passed: output.status.success(),
-            text,
-        })
+        let command = arguments.join(" ");
+        let message = Message::of_command(self.worker, arguments)?;
+        let is_repair = command.starts_with("bootstrap ") && !command.contains("--dry-run");
+        self.has_repaired |= is_repair && message.has_passed;
+        self.listed_blobs.extend(&message.listed_blobs);
+        self.record(&format!("$ {command}\n{}", message.text));
+        Ok(message)
     }
 
     fn record(&mut self, text: &str) {
@@ -196,7 +217,46 @@ impl<'a> Operator<'a> {
     }
 }
 
+/// The blobs that the operator sees by running the `check` that the `output` of a repair names.
+pub(super) fn blobs_shown_after(worker: &Worker<'_>, output: &str) -> Result<BTreeSet<BlobId>> {
+    let printed = last_printed_command(output);
+    let Some(check) = printed.filter(|arguments| arguments.starts_with("check ")) else {
+        return Ok(BTreeSet::new());
+    };
+    Ok(Message::of_command(worker, words(check)?)?.listed_blobs)
+}
+
 impl Message {
+    /// Runs `blob-snapshot`.
+    fn of_command(worker: &Worker<'_>, arguments: Vec<String>) -> Result<Self> {
+        let output = Command::new(&worker.fixtures.blob_snapshot)
+            .args(&arguments)
+            .current_dir(worker.case_dir())
+            .output()?;
+
+        let mut text = String::from_utf8_lossy(&output.stderr).into_owned();
+        let mut listed_blobs = BTreeSet::new();
+        for line in String::from_utf8_lossy(&output.stdout).lines() {
+            if let Ok(blob_id) = line.parse() {
+                listed_blobs.insert(blob_id);
+            } else {
+                text += line;
+                text += "\n";
+            }
+        }
+        Ok(Self {
+            arguments,
+            has_passed: output.status.success(),
+            text,
+            listed_blobs,
+        })
+    }
+
+    /// Whether this is the verdict `differs` of `status`.
+    pub(super) fn is_differs(&self) -> bool {
+        self.text.contains("this node differs")
+    }
+
     /// The path of an earlier backup that the message asks to move aside.
     fn backup_in_the_way(&self) -> Option<&str> {
         let (before, _) = self
@@ -208,7 +268,7 @@ impl Message {
 
     /// The arguments of the command that the operator runs after this message, if there is any.
     fn next_command(&self) -> Result<Option<Vec<String>>> {
-        if let Some(printed) = self.last_printed_command() {
+        if let Some(printed) = last_printed_command(&self.text) {
             return words(&printed.replace("CONFIG", CONFIG)).map(Some);
         }
 
@@ -220,23 +280,26 @@ impl Message {
 
         for (name, options) in PROCEDURES {
             if !self.has_passed && self.text.contains(name) {
-                return words(&format!("bootstrap --config {CONFIG} {options}")).map(Some);
+                return bootstrap_with(options).map(Some);
             }
         }
         Ok(None)
     }
+}
 
-    /// The arguments of the last command in the text, whether it is in backticks or on its own
-    /// line. `status` is skipped, because it changes nothing.
-    fn last_printed_command(&self) -> Option<&str> {
-        let mut commands = self.text.split(['`', '\n']).filter_map(|part| {
-            let (_, arguments) = part.split_once("blob-snapshot ")?;
-            Some(arguments)
-        });
-        commands.rfind(|arguments| {
-            arguments.starts_with("bootstrap ") || arguments.starts_with("check ")
-        })
-    }
+/// The arguments of the last command in `text`, whether it is in backticks or on its own line.
+/// `status` is skipped, because it changes nothing.
+fn last_printed_command(text: &str) -> Option<&str> {
+    let mut commands = text.split(['`', '\n']).filter_map(|part| {
+        let (_, arguments) = part.split_once("blob-snapshot ")?;
+        Some(arguments)
+    });
+    commands
+        .rfind(|arguments| arguments.starts_with("bootstrap ") || arguments.starts_with("check "))
+}
+
+fn bootstrap_with(options: &str) -> Result<Vec<String>> {
+    words(&format!("bootstrap --config {CONFIG} {options}"))
 }
 
 fn words(arguments: &str) -> Result<Vec<String>> {

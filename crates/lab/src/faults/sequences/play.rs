@@ -17,7 +17,7 @@ use snapshot_file::SnapshotReader;
 
 use super::advice::replace_current;
 use super::observe::{files_in, is_wal_file, open_copy, status};
-use super::operator;
+use super::peers::Networks;
 use super::rules::State;
 use super::step::{Mishap, MishapKind, Phase, Restore, Step};
 use crate::faults::node_writes::shrink;
@@ -30,6 +30,7 @@ const METADATA_CHANGES: &str = "store-metadata delete-metadata";
 /// The initial state and the measurements that all sequences share.
 pub(super) struct Setup {
     pub(super) first_state: State,
+    pub(super) networks: Networks,
     /// The number of operations in each phase of a typical run.
     restore_operations: BTreeMap<Phase, usize>,
     node_operations: BTreeMap<Phase, usize>,
@@ -64,7 +65,7 @@ impl Setup {
 
         shrink(&worker.fixtures.dir.join("db"))?;
         add_agreeing_snapshot(worker)?;
-        operator::publish_snapshots(worker.fixtures)?;
+        let networks = Networks::publish(worker.fixtures)?;
         reset(worker)?;
         let first_state = State::observe(worker)?;
         ensure!(first_state.status.is_ok(), "{:?}", first_state.status);
@@ -72,6 +73,7 @@ impl Setup {
         let repair = format!("restore b.bin --db db {REPAIR_FLAGS} --keep-old");
         Ok(Self {
             first_state,
+            networks,
             restore_operations: count_operations(&worker.fixtures.blob_snapshot, &repair)?,
             node_operations: count_operations(THIS_BINARY.as_ref(), "node db store")?,
         })

@@ -10,12 +10,12 @@ use anyhow::Result;
 use nix::sys::signal::Signal;
 use snapshot_file::RestoreRecord;
 
-use super::advice;
 use super::observe::{
-    Outcome, check_files, find_obstacle_to_recovery, intact_slivers, is_wal_file, start_node,
-    status,
+    Metadata, Outcome, check_files, find_obstacle_to_recovery, intact_slivers, is_wal_file,
+    start_node, status,
 };
 use super::step::{Restore, Step};
+use super::{advice, operator};
 use crate::faults::supervise::{Exit, Run};
 use crate::faults::worker::{Tree, Worker};
 
@@ -51,9 +51,13 @@ pub(super) enum Rule {
     WalIsKept,
     /// If a restore creates `db.old`, its output mentions that directory.
     OldDatabaseIsNamed,
-    /// If any command has seen lost writes, an operator who follows only the messages ends with a
-    /// node that starts, has the slivers of all intact logs, has no false flag `is_metadata_stored`
-    /// and passes `status`. That operator has been shown each certified blob without metadata.
+    /// After any repair, each flag `is_metadata_stored` matches `metadata`. If the repair succeeds,
+    /// it prints a command that lists each certified blob without metadata.
+    RepairShowsLostMetadata,
+    /// After lost writes and a repair for any reason, an operator who follows only the messages has
+    /// a node that starts, has the slivers of all intact logs, has no wrong flag
+    /// `is_metadata_stored`, and passes `status`, also after a boundary. That operator has been
+    /// shown each certified blob without metadata.
     AdviceLeadsToRepair,
 }
 
@@ -64,6 +68,7 @@ pub(super) struct State {
     tree: Tree,
     /// A hash of each sliver that a node has when it starts, or why no node starts.
     pub(super) slivers: Outcome<BTreeSet<u64>>,
+    metadata: Outcome<Metadata>,
     /// The result of `check --files`.
     check: Outcome<()>,
     pub(super) status: Outcome<()>,
@@ -80,9 +85,11 @@ pub(super) struct State {
 
 impl State {
     pub(super) fn observe(worker: &Worker<'_>) -> Result<Self> {
+        let (slivers, metadata) = start_node(worker);
         Ok(Self {
             tree: worker.tree()?,
-            slivers: start_node(worker),
+            slivers,
+            metadata,
             check: check_files(worker)?,
             status: status(worker)?,
             stranded_slivers: None,
@@ -106,6 +113,7 @@ impl State {
         let mut next = Self {
             tree,
             slivers: self.slivers.clone(),
+            metadata: self.metadata.clone(),
             check: check_files(worker)?,
             status: self.status.clone(),
             stranded_slivers: None,
@@ -114,7 +122,7 @@ impl State {
             has_corrupt_wal: false,
         };
         if is_changed_for_node {
-            next.slivers = start_node(worker);
+            (next.slivers, next.metadata) = start_node(worker);
             next.status = status(worker)?;
             let errors: Vec<String> = [&next.check, &next.status]
                 .into_iter()
@@ -238,6 +246,38 @@ pub(super) fn judge(
         return Some((Rule::RevivedNodeIsSound, details.clone()));
     }
     judge_restore(restore, run, before, after)
+}
+
+/// Describes how `step` has broken [`Rule::RepairShowsLostMetadata`], if it has. Runs the command
+/// that the repair has printed.
+pub(super) fn judge_metadata(
+    worker: &Worker<'_>,
+    step: &Step,
+    run: Option<&Run>,
+    before: &State,
+    after: &State,
+) -> Result<Option<String>> {
+    let (Step::Restore(restore), Some(run)) = (step, run) else {
+        return Ok(None);
+    };
+    let has_succeeded = run.exit == Exit::Code(0);
+    let is_switched = before.file(CURRENT) != after.file(CURRENT);
+    let is_repair = before.has_database() && !restore.is_dry_run;
+    // A repair that ends between its switch and the truncation of a log leaves no node that starts.
+    let has_taken_effect = has_succeeded || (is_switched && after.node_starts());
+    if !is_repair || !has_taken_effect {
+        return Ok(None);
+    }
+
+    let metadata = match &after.metadata {
+        Ok(metadata) => metadata,
+        Err(cause) => return Ok(Some(cause.clone())),
+    };
+    if metadata.wrong_flag.is_some() || !has_succeeded {
+        return Ok(metadata.wrong_flag.clone());
+    }
+    let shown = operator::blobs_shown_after(worker, &run.stdout)?;
+    Ok(metadata.find_hidden_loss(&shown))
 }
 
 fn judge_status(step: &Step, before: &State, after: &State) -> Option<String> {
