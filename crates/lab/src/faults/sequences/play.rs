@@ -281,7 +281,7 @@ impl<'a> Player<'a> {
         let arguments = format!("node db store store-metadata {flush} store {METADATA_CHANGES}");
         self.worker.run(THIS_BINARY.as_ref(), &arguments)?;
 
-        // Let `status` cache a result now, to test that the cached result does not hide the damage.
+        // Let `status` save its state now, to test that the state does not hide the damage.
         let _ = status(self.worker)?;
         match logs_with_records(&self.db)?.first() {
             Some(oldest) if is_truncated => truncate_log(oldest),

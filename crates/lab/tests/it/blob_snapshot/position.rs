@@ -382,7 +382,7 @@ fn diff_reports_that_a_database_and_its_older_snapshot_are_at_different_events()
 
 #[test]
 fn status_reports_that_a_node_is_behind_after_it_restarts_with_an_empty_database() {
-    // Only in version 1 does `status` read the marks.
+    // Both format versions, because only version 1 has the marks outside its snapshot.
     for activation_epoch in [1, 100] {
         let options = format!("--mode=snapshot --epochs=3 --activation-epoch={activation_epoch}");
         let nodes = Nodes::new();
