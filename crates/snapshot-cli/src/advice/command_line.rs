@@ -141,8 +141,11 @@ fn start_of_this_command() -> String {
     let user = account(uid).map_or_else(|| format!("#{uid}"), |account| account.name);
     let program = quoted(&launch::program());
     // systemd sets `INVOCATION_ID` for a service. The operator reads a service's advice in the
-    // journal while logged in as another user, and so needs `sudo`.
-    let is_node_service = user == NODE_USER && env::var_os("INVOCATION_ID").is_some();
+    // journal while logged in as another user, and so needs `sudo`. The same holds in the shell of
+    // another user, after a switcher such as `setpriv` that replaces itself with this program.
+    let is_service = env::var_os("INVOCATION_ID").is_some();
+    let is_other_users_shell = launch::user_of_parent().is_some_and(|parent| parent != uid);
+    let needs_switch = user == NODE_USER && (is_service || is_other_users_shell);
 
     match Launch::of_this_process() {
         Launch::Prefixed(words) => {
@@ -150,7 +153,7 @@ fn start_of_this_command() -> String {
             words.join(" ")
         }
         Launch::NeedsRunuser => format!("runuser -u {} -- {program}", quoted(&user)),
-        Launch::Direct if !is_node_service => program,
+        Launch::Direct if !needs_switch => program,
         Launch::Direct | Launch::NeedsSudo => format!("{} {program}", sudo_to(&user)),
     }
 }

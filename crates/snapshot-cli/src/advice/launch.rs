@@ -130,6 +130,15 @@ fn parent_of(pid: u32) -> Option<u32> {
     parent.trim().parse().ok()
 }
 
+/// The effective user ID of the process that has started this one.
+pub(super) fn user_of_parent() -> Option<u32> {
+    let parent = std::os::unix::process::parent_id();
+    let status = fs::read_to_string(format!("/proc/{parent}/status")).ok()?;
+    // The real ID comes first.
+    let ids = status.lines().find_map(|line| line.strip_prefix("Uid:"))?;
+    ids.split_whitespace().nth(1)?.parse().ok()
+}
+
 fn command_line_of(pid: u32) -> Option<Vec<String>> {
     let bytes = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
     let text = String::from_utf8_lossy(&bytes);

@@ -53,6 +53,7 @@ pub(crate) fn advice_for_node(error: &OpenError) -> Option<String> {
         describe_node_startup(opens, is_log_damaged),
         advice_on_missing_log(error),
         Some(&procedure),
+        advice_on_torn_tail(error).filter(|_| !is_log_damaged),
     ];
     let steps: Vec<&str> = steps.into_iter().flatten().collect();
     Some(steps.join("; "))
@@ -292,6 +293,12 @@ fn starting_node_saves_writes(error: &OpenError, diagnosis: &Diagnosis) -> bool 
         return false;
     };
     *fault == Fault::Padding && diagnosis.opens() == Opens::Yes
+}
+
+/// Names the option without which a repair refuses the incomplete last record in `error`.
+fn advice_on_torn_tail(error: &OpenError) -> Option<&'static str> {
+    let is_torn_tail = matches!(recovery_mode(error), Some(RecoveryMode::TornTail));
+    is_torn_tail.then_some("add --wal-recovery tolerate-torn-tail, which drops that record")
 }
 
 /// The advice to look for a missing log before anything else. RocksDB would open the database
