@@ -166,7 +166,7 @@ impl Scanned {
         if self.unreadable_rows > 0 {
             causes.push(format!(
                 "{} of {} rows cannot be merged or decoded: an earlier write is missing, they are \
-                 corrupt, or they need a newer version of this program",
+                 corrupt, or newer software wrote them, so check for a newer version of this program",
                 self.unreadable_rows, self.rows
             ));
         }

@@ -299,8 +299,12 @@ fn restore_and_check_accept_a_database_whose_tables_the_node_has_wiped() {
         ..ValidBlobInfoV1::default()
     };
     let row = BlobInfo::V1(BlobInfoV1::Valid(row)).encode();
-    let writer = create_database(&db);
+    let mut writer = create_database(&db);
+    writer.create_cf("metadata", &Default::default()).unwrap();
     for key in &stored {
+        writer
+            .put_cf(writer.cf_handle("metadata").unwrap(), key, "metadata")
+            .unwrap();
         writer
             .put_cf(writer.cf_handle("aggregate_blob_info").unwrap(), key, &row)
             .unwrap();

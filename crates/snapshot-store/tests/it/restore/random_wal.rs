@@ -352,11 +352,11 @@ fn assert_repair_with_corrupt_metadata(seed: u64) {
     let file = snapshot(dir.path());
     let mut random = Numbers(seed);
     Node::create(&db, &mut random).run();
-    let table = store_metadata_with_wrong_flags(&db, &mut random);
     if random.below(2) == 0 {
-        // This makes the tables match the snapshot, but keeps the wrong flags.
+        // The tables then match the snapshot, and only the flags need a repair.
         restored(&file, &db, &options(true)).unwrap();
     }
+    let table = store_metadata_with_wrong_flags(&db, &mut random);
     let mut expected = keys(&db, AGGREGATE);
     let flagged_before = blobs_where(&db, has_metadata_flag);
 
