@@ -201,3 +201,20 @@ fn reader_of_a_live_database_sees_all_earlier_writes() {
         written = node.send("count");
     }
 }
+
+#[test]
+fn live_database_is_read_again_if_a_node_starts_and_stops_meanwhile() {
+    let dir = tempfile::tempdir().expect("a directory");
+    drop(crate::common::create_database(dir.path()));
+
+    let mut attempts = 0;
+    count_marks(dir.path(), &Progress::new(), |step| {
+        if step == OpenStep::Examined {
+            attempts += 1;
+            if attempts <= 3 {
+                drop(crate::common::create_database(dir.path()));
+            }
+        }
+    });
+    assert_eq!(attempts, 4);
+}

@@ -1,7 +1,8 @@
 //! `status` makes the same checks of the database in every run, and remembers what a later run
 //! could not find.
 
-use std::fs;
+use std::process::Command;
+use std::{fs, thread};
 
 use node_tables::merge::ChangeType;
 use snapshot_store::Db;
@@ -140,6 +141,28 @@ fn status_passes_once_a_deleted_log_is_copied_from_the_running_node() {
 
     drop(node);
     assert_writes_survive_a_restart(&host);
+}
+
+#[test]
+fn status_remembers_a_damaged_log_if_the_node_starts_during_the_run() {
+    let host = stopped_node();
+    corrupt_log(&host);
+    // `status` loads this file after it has read the database, so a pipe pauses the run there.
+    let state = host.path("state/status.json");
+    fs::create_dir(host.path("state")).expect("created");
+    let created = Command::new("mkfifo").arg(&state).status();
+    assert!(created.expect("mkfifo runs").success());
+
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            let pipe = fs::File::create(&state).expect("opened");
+            drop(host.open("db"));
+            fs::remove_file(&state).expect("removed");
+            drop(pipe);
+        });
+        host.run(STATUS).refused(3, &["is corrupt"]);
+    });
+    host.run(STATUS).refused(3, &["has started since"]);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! A *screen* is the output of one command. It can suggest further commands, in paragraphs that are
 //! indented by four spaces. A test must run all of them before it records the next screen.
 
+use std::collections::VecDeque;
 use std::path::Path;
 use std::process::Command;
 use std::{fs, mem};
@@ -127,8 +128,11 @@ impl Session {
     #[track_caller]
     pub(super) fn show_suggested(&mut self) {
         assert!(!self.suggested.is_empty(), "{}", self.transcript);
-        for command in mem::take(&mut self.suggested) {
+        let mut commands = VecDeque::from(mem::take(&mut self.suggested));
+        while let Some(command) = commands.pop_front() {
             self.record(&command);
+            // What a repair suggests comes after the start of the node.
+            commands.extend(self.suggested.drain(..));
         }
     }
 
