@@ -240,7 +240,7 @@ fn check_repair(db: &Path, reporter: Reporter<'_>) -> Evidence {
     // Try a repair that gives up the corrupt end of the WAL. That loses only the last writes,
     // whereas a new database would lose all slivers.
     match preflight(WalRecovery::PointInTime) {
-        // The dry run names the option that gives it up.
+        // Suggest the dry run, whose error names the needed `--wal-recovery`.
         Ok(_) => Evidence::Inconclusive,
         Err(error) => evidence_in(&error),
     }

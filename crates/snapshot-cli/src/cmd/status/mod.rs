@@ -161,14 +161,15 @@ fn require_state_outside_database(args: &StatusArgs) -> Result<()> {
 /// Compares the node with the sources, and saves the state. Returns the verdict, and everything
 /// that could not be read or written.
 fn judge(check: &mut Check<'_>, out: &mut Output) -> Result<(Verdict, Vec<CliError>)> {
+    let compared = check.compare(out);
     // The database is judged even if the snapshot is unreadable, because it may have lost writes.
-    let compared = check.compare(out).and(check.judge_database(out));
+    let judged = check.judge_database(out);
     let saved =
         last_ballots::save(&check.node, &check.facts, out).and_then(|()| check.node.save(out));
     check.facts.is_state_lost = saved.is_err();
 
     let mut errors = mem::take(&mut check.sources.errors);
-    let verdict = match compared {
+    let verdict = match compared.and(judged) {
         Ok(()) => verdict(&check.facts),
         Err(error) if causing_signal(&error).is_some() => return Err(error),
         Err(error) => {

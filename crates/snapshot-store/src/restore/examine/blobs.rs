@@ -165,8 +165,8 @@ impl Scanned {
 
         if self.unreadable_rows > 0 {
             causes.push(format!(
-                "{} of {} rows cannot be merged or decoded: an earlier write is missing, they are \
-                 corrupt, or newer software wrote them, so check for a newer version of this program",
+                "{} of {} rows cannot be merged or decoded: they lack an earlier write, are \
+                 corrupt, or come from newer software, which needs a newer version of this program",
                 self.unreadable_rows, self.rows
             ));
         }

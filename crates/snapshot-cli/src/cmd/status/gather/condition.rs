@@ -99,8 +99,9 @@ pub(super) fn warn_of_unread_marks(error: &CliError, out: &mut Output) {
 struct Lag {
     /// Completes the verdict "this node is behind: ...".
     reason: String,
-    /// The first part of the warning, and its second part.
+    /// What is wrong, for the warning.
     problem: String,
+    /// What to do about it.
     advice: String,
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A node that starts on such a WAL drops writes, and its database looks intact afterwards. systemd
 //! can restart the node before anyone has read the alert, so the alert must outlast that start. It
-//! ends with a repair or a new database, or if the damage goes away without a loss. For example,
+//! ends if the tables are replaced, or if the WAL is intact again before the start. For example,
 //! the operator may put a missing log back, or the running node may flush its writes.
 //!
 //! The timer shares this record with runs by hand, because the operator answers the timer's alert
@@ -36,18 +36,24 @@ pub(super) struct FileState {
     identity: Option<Identity>,
     /// The total size of the logs. `None` if it could not be read.
     log_bytes: Option<u64>,
+    /// The number of logs. Release 0.14 did not record it.
+    #[serde(default)]
+    logs: Option<usize>,
     /// The total size of the manifests, which changes with each flush.
     manifest_bytes: Option<u64>,
 }
 
 impl FileState {
     pub(super) fn of(db: &Path) -> Option<Self> {
+        let log_sizes = sizes_of(db, |name| name.ends_with(".log"));
+        let manifest_sizes = sizes_of(db, |name| name.starts_with("MANIFEST-"));
         Some(Self {
             current: fs::read_to_string(db.join("CURRENT")).ok()?,
             tables_id: tables_id(db)?,
             identity: Identity::of(db),
-            log_bytes: total_size(db, |name| name.ends_with(".log")),
-            manifest_bytes: total_size(db, |name| name.starts_with("MANIFEST-")),
+            log_bytes: log_sizes.as_ref().map(|sizes| sizes.iter().sum()),
+            logs: log_sizes.as_ref().map(Vec::len),
+            manifest_bytes: manifest_sizes.map(|sizes| sizes.iter().sum()),
         })
     }
 
@@ -77,22 +83,31 @@ impl FileState {
 
         // RocksDB itself deletes a log only after it has recorded a flush in the manifest.
         let has_flushed = self.manifest_bytes != later.manifest_bytes;
-        if later.log_bytes? < self.log_bytes? && !has_flushed {
+        if has_flushed {
+            return None;
+        }
+
+        let bytes_before = self.log_bytes?;
+        let bytes_after = later.log_bytes?;
+        if bytes_after < bytes_before {
             return Some("a log has been truncated or deleted");
+        }
+        if bytes_after == bytes_before && later.logs? > self.logs? {
+            return Some("an empty log has been added");
         }
         None
     }
 }
 
-/// The total size of the files in `db` whose names are `wanted`.
-fn total_size(db: &Path, wanted: impl Fn(&str) -> bool) -> Option<u64> {
-    let mut total = 0;
+/// The sizes of the files in `db` whose names are `wanted`.
+fn sizes_of(db: &Path, wanted: impl Fn(&str) -> bool) -> Option<Vec<u64>> {
+    let mut sizes = Vec::new();
     for name in names_in(db).ok()? {
         if wanted(&name) {
-            total += fs::metadata(db.join(name)).ok()?.len();
+            sizes.push(fs::metadata(db.join(name)).ok()?.len());
         }
     }
-    Some(total)
+    Some(sizes)
 }
 
 /// A damaged log that an earlier run has seen, and that the files no longer show.
@@ -146,18 +161,19 @@ impl SeenDamage {
         let dir = StateDir::find_shared_with_timer(state)?;
         let after_reading = FileState::of(&node.db);
 
-        // An entry of `null` says that the damage has gone, so no other entry is considered then.
         let own_entry: Option<Option<FileState>> = dir.load(FILE, &node.key);
-        let has_moved = own_entry.is_none();
-        let candidates = match own_entry {
-            Some(entry) => Vec::from_iter(entry),
-            None => dir.load_all(FILE),
-        };
-        let damaged = candidates.into_iter().find(|damaged: &FileState| {
-            let is_recognizable = !has_moved || damaged.identity.is_some();
-            let now = after_reading.as_ref();
-            is_recognizable && now.is_some_and(|now| damaged.continues_in(now))
-        });
+        // An entry of `null` says that the damage has gone.
+        let is_cleared = matches!(own_entry, Some(None));
+
+        let mut damaged = None;
+        let mut has_moved = false;
+        if let Some(now) = &after_reading {
+            damaged = own_entry.flatten().filter(|own| own.continues_in(now));
+            if damaged.is_none() {
+                damaged = find_at_other_path(&dir, now, is_cleared);
+                has_moved = damaged.is_some();
+            }
+        }
         Ok(Self {
             dir,
             damaged,
@@ -189,11 +205,11 @@ impl SeenDamage {
         self.dir.require_readable()?;
         let mut save = |entry: Option<&FileState>| self.dir.save(FILE, &node.key, &entry, out);
 
-        let identity = before_reading.as_ref().map(|files| &files.identity);
-        let is_recorded =
-            !self.has_moved && self.damaged.as_ref().map(|damaged| &damaged.identity) == identity;
-        if node.database.has_damaged_log() && before_reading.is_some() && !is_recorded {
-            return save(before_reading.as_ref());
+        if node.database.has_damaged_log()
+            && let Some(files) = &before_reading
+            && !self.is_saved_for(files)
+        {
+            return save(Some(files));
         }
 
         let Some(damaged) = &self.damaged else {
@@ -203,10 +219,30 @@ impl SeenDamage {
         if matches!(node.database, Reading::Readable(_)) && self.hidden().is_none() {
             return save(None);
         }
-        // The entry of the former path is dropped once that path is gone.
+        // Save it under the new path, because the old path's entry will be dropped.
         if self.has_moved {
             return save(Some(damaged));
         }
         Ok(())
     }
+
+    /// Whether the node's own entry already records damage in this very database. That earlier
+    /// record must stay, because only it shows a start in between.
+    fn is_saved_for(&self, files: &FileState) -> bool {
+        let saved = self.damaged.as_ref().filter(|_| !self.has_moved);
+        saved.is_some_and(|saved| saved.identity == files.identity)
+    }
+}
+
+/// Finds the damage that was recorded for the database `now`, or for its original, while that was
+/// at another path. If this path's alarm `is_cleared`, the original of a copy no longer counts.
+fn find_at_other_path(dir: &StateDir, now: &FileState, is_cleared: bool) -> Option<FileState> {
+    // Without an identity, the entries of other nodes would match too.
+    now.identity.as_ref()?;
+
+    let entries: Vec<FileState> = dir.load_all(FILE);
+    entries.into_iter().find(|entry| {
+        let is_original_of_copy = entry.identity != now.identity;
+        entry.continues_in(now) && !(is_cleared && is_original_of_copy)
+    })
 }

@@ -67,8 +67,8 @@ impl SeenDatabase {
         )
     }
 
-    /// Saves the node's database for later runs. A database that has replaced another one counts
-    /// only once the verdict `status` finds no fault with it.
+    /// Saves the node's database for later runs. The earlier database stays in the record until its
+    /// replacement has a snapshot, and `status` says that it neither differs nor is behind.
     pub(crate) fn save(&self, node: &Node, status: Status, out: &mut Output) -> Result<()> {
         let is_failure = matches!(status, Status::Differs | Status::Behind);
         let is_established =

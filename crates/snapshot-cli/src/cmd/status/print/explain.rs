@@ -90,8 +90,8 @@ impl Explanation {
             },
         };
 
-        // The printed commands would fail on a damaged log, and then start the node. Advice without
-        // a repair would leave lost writes as they are.
+        // Drop the commands if a log is damaged: the repair would fail, and the next command would
+        // start the node. If writes are lost and no repair is printed, advise one.
         let has_damaged_log = check.node.database.has_damaged_log();
         let has_lost_writes = check.facts.has_lost_writes == Some(true);
         if has_damaged_log || (has_lost_writes && explanation.repair.is_empty()) {

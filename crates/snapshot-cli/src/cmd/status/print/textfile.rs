@@ -102,7 +102,7 @@ impl Gauges {
             },
             Gauge {
                 name: LOST_WRITES,
-                help: "1 if the database has lost writes, or will at the node's next start.",
+                help: "1 if the database may have lost writes.",
                 value: has_lost_writes.map(u64::from),
             },
         ]

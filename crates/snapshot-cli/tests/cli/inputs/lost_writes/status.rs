@@ -192,12 +192,32 @@ fn status_remembers_a_damaged_log_after_the_storage_path_has_changed() {
     host.run(STATUS).exits(3);
     drop(host.open("db"));
 
+    // An earlier alarm at the new path has ended.
+    let record = host.path("state/damaged-wal.json");
+    let new_key = host.path("moved/blob_info_snapshots");
+    let entries = fs::read_to_string(&record).expect("read");
+    let cleared = format!("{{\"{}\":null,", new_key.display());
+    fs::write(record, entries.replacen('{', &cleared, 1)).expect("written");
+
     fs::rename(host.path("db"), host.path("moved")).expect("moved");
     let config = format!("storage_path: {}moved\n", host.prefix());
     fs::write(host.path("node.yaml"), config).expect("written");
     for _ in 0..2 {
         host.run(STATUS).refused(3, &["has started since"]);
     }
+}
+
+#[test]
+fn status_keeps_failing_if_an_empty_file_replaces_a_missing_log() {
+    let host = stopped_node();
+    let log = newest_log(&host);
+    delete_log(&host);
+    host.run(STATUS).exits(3);
+
+    fs::write(log, "").expect("written");
+    host.run("check db --files").exits(0);
+    host.run(STATUS)
+        .refused(3, &["an empty log has been added"]);
 }
 
 #[test]
