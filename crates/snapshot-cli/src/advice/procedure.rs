@@ -32,8 +32,8 @@ pub(crate) const DO_NOT_START: &str =
 /// The first step for such a database if its node is still running. RocksDB does not flush at a
 /// stop, so stopping the node would turn the damage into a loss.
 const SAVE_WRITES: &str = "keep the node running, because it still has those writes in memory: \
-    save them with a flush, or copy a deleted log from /proc/PID/fd (docs/recovery.md, \"Save the \
-    writes of a running node\")";
+    save them with a flush, or hold a deleted log open through /proc/PID/fd during the stop \
+    (docs/recovery.md, \"Save the writes of a running node\")";
 
 /// The node that the running command works on. This is a global because most advice is chosen in
 /// conversions of errors, which cannot see the command's options.
@@ -85,7 +85,8 @@ pub(crate) enum Procedure<'a> {
     Repair,
     /// Keep the node stopped, and follow this procedure. Its repair gives up the damaged writes.
     WithDamagedLog(Box<Self>),
-    /// Save the writes that the running node has in memory, or else follow this procedure.
+    /// Save the writes that the running node has in memory, or else follow this procedure as for a
+    /// stopped node with a damaged log.
     AfterSavingWrites(Box<Self>),
     /// Write the manifest's name to the file `CURRENT` in this directory.
     RewriteCurrent(&'a Path),
@@ -124,11 +125,10 @@ impl<'a> Procedure<'a> {
         if !has_damaged_log {
             return self;
         }
-        let procedure = Self::WithDamagedLog(Box::new(self));
         if let Ok(LockState::Held { .. }) = lock::holder(db) {
-            return Self::AfterSavingWrites(Box::new(procedure));
+            return Self::AfterSavingWrites(Box::new(self));
         }
-        procedure
+        Self::WithDamagedLog(Box::new(self))
     }
 
     /// The procedure for a database whose only known damage is a corrupt or missing log.
@@ -165,6 +165,12 @@ impl<'a> Procedure<'a> {
     /// Like [`Self::advice`], for a repair that needs these `options`.
     fn describe(&self, options: &str, command_with: &dyn Fn(&str) -> String) -> String {
         const SEE_LOST_DATABASE: &str = "(docs/recovery.md, \"A lost database\")";
+        let giving_up_writes = |procedure: &Self| {
+            procedure.describe(
+                &format!("{options} --wal-recovery point-in-time"),
+                command_with,
+            )
+        };
         match self {
             Self::DryRun => format!(
                 "stop the node, and try the repair that keeps its slivers {SEE_REPAIR} with {}",
@@ -175,14 +181,13 @@ impl<'a> Procedure<'a> {
                 command_with(options)
             ),
             Self::WithDamagedLog(procedure) => {
-                let options = format!("{options} --wal-recovery point-in-time");
-                let steps = procedure.describe(&options, command_with);
-                format!("{DO_NOT_START}; {steps}")
+                format!("{DO_NOT_START}; {}", giving_up_writes(procedure))
             }
-            Self::AfterSavingWrites(procedure) => {
-                let steps = procedure.describe(options, command_with);
-                format!("{SAVE_WRITES}; if you cannot save them, {steps}")
-            }
+            Self::AfterSavingWrites(procedure) => format!(
+                "{SAVE_WRITES}; only if you cannot save them, {}; once it has stopped, \
+                 {DO_NOT_START}",
+                giving_up_writes(procedure)
+            ),
             Self::RewriteCurrent(db) => format!(
                 "if the directory has one MANIFEST-* file, write its name and a newline to \
                  CURRENT, or else take CURRENT from a backup, or ask the Walrus team; before you \

@@ -2,15 +2,38 @@
 //! operator should do about them.
 
 use std::error::Error;
+use std::fmt::{self, Display, Formatter};
 use std::iter;
+use std::path::PathBuf;
 
 use node_tables::merge::MergeError;
 use snapshot_store::wal::{DamagedPart, Fault, WalError};
 use snapshot_store::{OpenError, ScanError};
 
+/// A running node writes to a deleted log, of which `path` is only an earlier copy.
+#[derive(Debug)]
+pub(crate) struct ReplacedLog {
+    pub(crate) path: PathBuf,
+}
+
+impl Display for ReplacedLog {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} lacks the node's later writes, because the node has a deleted file of that name \
+             open",
+            self.path.display()
+        )
+    }
+}
+
+impl Error for ReplacedLog {}
+
 /// Whether `error` or one of its sources is about a corrupt or missing log.
 pub(crate) fn has_damaged_log(error: &(dyn Error + 'static)) -> bool {
-    causes_of(error).any(|cause| cause.downcast_ref().is_some_and(shows_damaged_log))
+    causes_of(error).any(|cause| {
+        cause.is::<ReplacedLog>() || cause.downcast_ref().is_some_and(shows_damaged_log)
+    })
 }
 
 /// Whether `error` or one of its sources is about a row that has a change without the write that

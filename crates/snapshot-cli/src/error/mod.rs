@@ -28,7 +28,7 @@ use snapshot_format::{DecodeError, FormatVersion, InvalidBlobsDecodeError};
 #[cfg(feature = "database")]
 pub(crate) use self::damage::{advice_for_node, evidence_in};
 #[cfg(feature = "database")]
-pub(crate) use self::lost_writes::{has_damaged_log, lacks_earlier_write};
+pub(crate) use self::lost_writes::{ReplacedLog, has_damaged_log, lacks_earlier_write};
 pub(crate) use self::transport::{VerifyOptions, is_newer_snapshot};
 use crate::advice::file_kind::{FileKind, WrongKind};
 use crate::advice::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};

@@ -6,3 +6,5 @@ pub(super) mod database;
 pub(super) mod host_id;
 #[cfg(feature = "database")]
 pub(crate) mod marks;
+#[cfg(feature = "database")]
+mod replaced_log;

@@ -54,9 +54,14 @@ impl SeenDatabase {
         })
     }
 
+    /// Whether an earlier run has read another database here.
+    pub(crate) const fn is_replaced(&self) -> bool {
+        self.replaced.is_some()
+    }
+
     /// Puts the check of the mount before `advice`, if another database was here.
     pub(crate) fn with_mount_first(&self, node: &Node, advice: String) -> String {
-        if self.replaced.is_none() {
+        if !self.is_replaced() {
             return advice;
         }
         format!(
@@ -74,7 +79,7 @@ impl SeenDatabase {
         let is_established =
             matches!(node.database, Reading::Readable(_)) && node.newest_boundary().is_some();
 
-        let identity = if self.replaced.is_some() && (is_failure || !is_established) {
+        let identity = if self.is_replaced() && (is_failure || !is_established) {
             self.replaced.clone()
         } else if is_established {
             Identity::of(&node.db)

@@ -280,6 +280,10 @@ fn advice_without_snapshot(check: &Check<'_>, status: Status) -> Option<String> 
         {
             return Some(SnapshotSetting::ADVICE_IF_DISABLED.to_owned());
         }
+        // The caller puts the check of the mount before this.
+        (Status::Behind, Some(_)) if check.seen_database.is_replaced() => {
+            return Some("let the node catch up".to_owned());
+        }
         _ => return None,
     }
     if facts.restored.is_some() {

@@ -125,7 +125,7 @@ fn status_tells_a_running_node_to_flush_and_then_passes() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn status_passes_once_a_deleted_log_is_copied_from_the_running_node() {
+fn status_passes_only_once_a_deleted_log_is_copied_completely() {
     let host = stopped_node();
     let node = start_and_write(&host);
     let log = newest_log(&host);
@@ -136,10 +136,19 @@ fn status_passes_once_a_deleted_log_is_copied_from_the_running_node() {
     let descriptors = fs::read_dir("/proc/self/fd").expect("listed").flatten();
     let mut links = descriptors.map(|entry| entry.path());
     let open = links.find(|link| fs::read_link(link).is_ok_and(|target| target == deleted));
-    fs::copy(open.expect("the node has the log open"), log).expect("copied");
-    assert_quiet_success(&host, STATUS);
+    let link = open.expect("the node has the log open");
 
+    // A copy goes out of date while the node runs.
+    fs::copy(&link, &log).expect("copied");
+    node.put("later", "write").expect("written");
+    host.run(STATUS)
+        .refused(3, &["lacks the node's later writes", KEEP_RUNNING]);
+
+    let mut held = fs::File::open(link).expect("opened");
     drop(node);
+    let mut copy = fs::File::create(log).expect("created");
+    std::io::copy(&mut held, &mut copy).expect("copied");
+    assert_quiet_success(&host, STATUS);
     assert_writes_survive_a_restart(&host);
 }
 
@@ -269,6 +278,19 @@ fn status_suspects_the_mount_in_every_run_if_an_empty_database_has_replaced_anot
         let advice = text.lines().last().expect("a line");
         assert!(advice.starts_with(MOUNT_FIRST), "{text}");
     }
+
+    // The new database has reached a snapshot, but the network is further.
+    fs::remove_dir_all(host.path("db")).expect("removed");
+    host.unpack("healthy", "db");
+    fs::write(host.path("db/IDENTITY"), "another-database").expect("written");
+    host.copy_snapshot_to(SNAPSHOT);
+    fs::write(host.path("later"), format!("7 {}\n", "a".repeat(64))).expect("written");
+    let text = host
+        .run(&format!("{STATUS} --reference later"))
+        .exits(1)
+        .text();
+    assert!(text.contains(MOUNT_FIRST), "{text}");
+    fs::remove_file(host.path(SNAPSHOT)).expect("removed");
 
     // Only an earlier run can know of the other database.
     let new_state = STATUS.replace("state state", "state new");
