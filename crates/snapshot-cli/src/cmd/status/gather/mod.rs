@@ -109,7 +109,7 @@ impl<'a> Check<'a> {
 
         // Damage is saved at once, because the run may be killed during a download.
         let seen_damage = SeenDamage::load(args.state.clone(), &node)?;
-        let saved_damage = seen_damage.save(&node, before_reading, out);
+        let saved_damage = seen_damage.save(&node, before_reading.as_ref(), out);
         sources.errors.extend(saved_damage.err());
         let seen_database = SeenDatabase::load(args.state.clone(), &node)?;
 
@@ -244,7 +244,7 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// Adds to the facts whether the node's database is intact, and has reached its newest snapshot.
+    /// Adds to the facts whether the database is intact, and has reached the newest snapshot.
     pub(super) fn judge_database(&mut self, out: &mut Output) -> Result<()> {
         let hidden_damage = self.hidden_damage.as_ref();
         let lost_writes = condition::lost_writes(&self.node.database, hidden_damage);

@@ -199,14 +199,14 @@ impl SeenDamage {
     pub(super) fn save(
         &self,
         node: &Node,
-        before_reading: Option<FileState>,
+        before_reading: Option<&FileState>,
         out: &mut Output,
     ) -> Result<()> {
         self.dir.require_readable()?;
         let mut save = |entry: Option<&FileState>| self.dir.save(FILE, &node.key, &entry, out);
 
         if node.database.has_damaged_log()
-            && let Some(files) = &before_reading
+            && let Some(files) = before_reading
             && !self.is_saved_for(files)
         {
             return save(Some(files));

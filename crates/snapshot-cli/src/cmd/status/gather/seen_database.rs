@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use crate::advice::hint::quoted_path;
 use crate::cmd::status::node::Node;
 use crate::cmd::status::node::identity::Identity;
-use crate::cmd::status::node::reading::Reading;
 use crate::cmd::status::node::state_dir::StateDir;
 use crate::cmd::status::verdict::Status;
 use crate::error::Result;
@@ -76,8 +75,7 @@ impl SeenDatabase {
     /// replacement has a snapshot, and `status` says that it neither differs nor is behind.
     pub(crate) fn save(&self, node: &Node, status: Status, out: &mut Output) -> Result<()> {
         let is_failure = matches!(status, Status::Differs | Status::Behind);
-        let is_established =
-            matches!(node.database, Reading::Readable(_)) && node.newest_boundary().is_some();
+        let is_established = node.database.position().is_some() && node.newest_boundary().is_some();
 
         let identity = if self.is_replaced() && (is_failure || !is_established) {
             self.replaced.clone()
