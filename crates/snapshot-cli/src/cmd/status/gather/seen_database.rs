@@ -53,14 +53,9 @@ impl SeenDatabase {
         })
     }
 
-    /// Whether an earlier run has read another database here.
-    pub(crate) const fn is_replaced(&self) -> bool {
-        self.replaced.is_some()
-    }
-
     /// Puts the check of the mount before `advice`, if another database was here.
     pub(crate) fn with_mount_first(&self, node: &Node, advice: String) -> String {
-        if !self.is_replaced() {
+        if self.replaced.is_none() {
             return advice;
         }
         format!(
@@ -77,7 +72,7 @@ impl SeenDatabase {
         let is_failure = matches!(status, Status::Differs | Status::Behind);
         let is_established = node.database.position().is_some() && node.newest_boundary().is_some();
 
-        let identity = if self.is_replaced() && (is_failure || !is_established) {
+        let identity = if self.replaced.is_some() && (is_failure || !is_established) {
             self.replaced.clone()
         } else if is_established {
             Identity::of(&node.db)

@@ -9,7 +9,8 @@ use std::time::Duration;
 use serde::Serialize;
 use snapshot_format::{BlobId, Epoch};
 
-use crate::advice::command_line::{explain_placeholders, quoted_command};
+use crate::advice::command_line::{as_this_user, explain_placeholders, quoted_command};
+use crate::advice::hint::quoted_path;
 use crate::advice::peer_location::can_be_peer;
 use crate::advice::procedure::Procedure;
 use crate::cmd::status::facts::{DatabaseState, SnapshotId};
@@ -280,14 +281,18 @@ fn advice_without_snapshot(check: &Check<'_>, status: Status) -> Option<String> 
         {
             return Some(SnapshotSetting::ADVICE_IF_DISABLED.to_owned());
         }
-        // The caller puts the check of the mount before this.
-        (Status::Behind, Some(_)) if check.seen_database.is_replaced() => {
-            return Some("let the node catch up".to_owned());
+        (Status::Behind, Some(_)) => {
+            let if_stuck = advice_if_stuck(check)?;
+            return Some(format!("let the node catch up; {if_stuck}"));
         }
         _ => return None,
     }
     if facts.restored.is_some() {
-        return Some(setting.if_enabled(NO_SNAPSHOT_SINCE_RESTORE).to_owned());
+        let next_snapshot = setting.if_enabled(NO_SNAPSHOT_SINCE_RESTORE);
+        return Some(match advice_if_stuck(check) {
+            Some(if_stuck) => format!("{next_snapshot}; {if_stuck}"),
+            None => next_snapshot.to_owned(),
+        });
     }
     // The snapshot directory has entries that were skipped because of their names.
     if !check.node.skipped.is_empty() {
@@ -307,6 +312,18 @@ fn advice_without_snapshot(check: &Check<'_>, status: Status) -> Option<String> 
         procedure.advice(|options| quoted_command(&bootstrap_command(check.args, options)));
     Some(format!(
         "{next_snapshot}; if it started on an empty disk, {repair}"
+    ))
+}
+
+/// The advice for a node that has not passed a boundary although its database looks intact. Only
+/// `check` reads the rows of objects, one of which can stop the node's garbage collection. `None`
+/// if the database was not read.
+fn advice_if_stuck(check: &Check<'_>) -> Option<String> {
+    check.node.database.position()?;
+    let command = format!("{} check {}", as_this_user(), quoted_path(&check.node.db));
+    Some(format!(
+        "if it crashes or makes no progress, stop it, and look for a damaged row with {}",
+        quoted_command(&command)
     ))
 }
 

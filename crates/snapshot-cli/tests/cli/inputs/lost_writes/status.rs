@@ -10,8 +10,9 @@ use snapshot_store::rocksdb::Env;
 use snapshot_store::rocksdb::backup::{BackupEngine, BackupEngineOptions};
 
 use super::{
-    AGGREGATE, DO_NOT_START, DRY_RUN, IF_ABSENT, PUBLISH, REPAIR, STATUS, assert_quiet_success,
-    corrupt_log, delete_log, lose_registration, merge, newest_log, operand, printed, stopped_node,
+    AGGREGATE, DO_NOT_START, DRY_RUN, IF_ABSENT, OBJECTS, PUBLISH, REPAIR, STATUS,
+    assert_quiet_success, corrupt_log, delete_log, lose_registration, merge, newest_log, operand,
+    printed, stopped_node,
 };
 use crate::support::real_node::{Host, SNAPSHOT};
 
@@ -90,6 +91,18 @@ fn status_does_not_warn_of_a_newer_operand_unless_it_compares_marks() {
         let compares_marks = host.version == 1 && status.contains("--peer");
         assert_eq!(stderr.contains("warning"), compares_marks, "{stderr}");
     }
+}
+
+#[test]
+fn status_suggests_the_check_that_finds_why_a_node_stays_behind() {
+    let host = stopped_node();
+    lose_registration(&host, OBJECTS);
+    fs::write(host.path("later"), format!("7 {}\n", "a".repeat(64))).expect("written");
+
+    let status = host.run(&format!("{STATUS} --reference later")).exits(1);
+    let check = format!("check {}db", host.prefix());
+    assert!(status.text().contains(&format!("{check}`")), "{status:?}");
+    host.run(&check).refused(3, &[DRY_RUN]);
 }
 
 #[test]
