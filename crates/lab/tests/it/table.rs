@@ -11,6 +11,11 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_snapshot-bench");
 /// Runs a small benchmark. Returns the rows of its JSON, after checking that the text has each of
 /// them too.
 fn bench(args: &[&str]) -> Vec<Value> {
+    bench_with_eviction(args).expect("these steps evict no files")
+}
+
+/// Like [`bench`], but skips the test if files cannot be evicted from the page cache.
+fn bench_with_eviction(args: &[&str]) -> Option<Vec<Value>> {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let json = dir.path().join("table.json");
     let output = Command::new(PROGRAM)
@@ -21,6 +26,10 @@ fn bench(args: &[&str]) -> Vec<Value> {
         .args(args)
         .output()
         .expect("the program runs");
+    if String::from_utf8_lossy(&output.stderr).contains("the kernel does not evict files") {
+        test_support::skip("this file system does not evict files, or does not count disk reads");
+        return None;
+    }
     assert!(
         output.status.success(),
         "{}",
@@ -35,7 +44,7 @@ fn bench(args: &[&str]) -> Vec<Value> {
         assert!(row["value"].as_f64().is_some_and(f64::is_finite), "{row}");
         assert!(text.contains(what), "{what} in {text}");
     }
-    rows
+    Some(rows)
 }
 
 fn names(rows: &[Value]) -> Vec<&str> {
@@ -84,7 +93,9 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
     ("memory of bootstrap vs that loader", Some(0.1)),
     ("bootstrap --peer vs --expect-blob-id", Some(1.1)),
     ("status, first run vs blob-id", Some(1.15)),
-    ("status, later runs: bytes read vs snapshot", Some(0.01)),
+    ("status, later runs vs invalid-blobs", Some(1.2)),
+    ("status, later runs: share of the snapshot read", Some(0.01)),
+    ("memory of status, later runs", Some(1024.0)),
     ("publish, nothing new: bytes read vs snapshot", Some(0.01)),
     (
         "publish --config, added by 2 MiB of WAL vs one read",
@@ -152,19 +163,36 @@ fn epoch_boundary_benchmark_compares_the_hook_with_the_baseline_snapshot_writer(
     assert_eq!(names(&rows), expected);
 }
 
-/// The snapshot has 4 MiB, several times as much as everything else that `status` reads.
+/// The snapshot has 4 MiB, of which a later run reads only the header.
 #[test]
 fn benchmark_shows_that_a_repeated_status_command_does_not_reread_the_snapshot() {
-    let rows = bench(&["--rows", "33000", "--only", "status"]);
+    let steps = ["--only", "status", "--only", "later-status"];
+    let sizes = ["--rows", "33000", "--wal-mib", "2"];
+    let Some(rows) = bench_with_eviction(&[steps, sizes].concat()) else {
+        return;
+    };
     assert_eq!(
         names(&rows),
         [
             "status, first run vs blob-id",
-            "status, later runs: bytes read vs snapshot"
+            "status, later runs vs invalid-blobs",
+            "status, later runs vs invalid-blobs, 2 MiB of WAL",
+            "status, later runs: share of the snapshot read",
+            "memory of status, later runs",
         ]
     );
-    let share = rows[1]["value"].as_f64().expect("a number");
-    assert!(share > 0.0 && share < 0.5, "{}", rows[1]);
+    let share = rows[3]["value"].as_f64().expect("a number");
+    assert!(share > 0.0 && share < 0.5, "{}", rows[3]);
+}
+
+#[test]
+fn benchmark_compares_a_repair_with_one_read_of_the_metadata() {
+    let args = ["--rows=2000", "--metadata-mib=8", "--only=metadata"];
+    let Some(rows) = bench_with_eviction(&args) else {
+        return;
+    };
+    let targets: Vec<_> = rows.iter().map(|row| row["target"].as_f64()).collect();
+    assert_eq!(targets, [Some(2.0), Some(1.1)]);
 }
 
 #[test]
