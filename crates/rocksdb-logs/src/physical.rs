@@ -37,6 +37,12 @@ const MASK_DELTA: u32 = 0xa282_ead8;
 /// The polynomial of the checksum, CRC-32C, with the lowest power in the highest bit.
 const CRC_POLYNOMIAL: u32 = 0x82f6_3b78;
 
+/// A disk loses writes in units of at least this many bytes.
+const SECTOR_SIZE: u64 = 512;
+/// The numbers of trailing zeroes that are too many for the checksum to judge, but few enough to be
+/// the high bytes of a record's last integers. They show a lost write only if they fill a sector.
+const ORDINARY_ZEROES: Range<usize> = 4..12;
+
 // The record types (RocksDB's `log::RecordType`).
 const FULL: u8 = 1;
 const FIRST: u8 = 2;
@@ -308,7 +314,7 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         // In a manifest, a wrong checksum is always corruption: RocksDB does not read past it.
         if is_wal
             && matches!(fault, Fault::Checksum { .. })
-            && self.is_partly_written(&unreadable, &remainder)
+            && self.is_partly_written(offset, &unreadable, &remainder)
         {
             return Err(self.log.damaged(offset, Fault::Overwritten));
         }
@@ -317,7 +323,8 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
 
     /// Whether the last record, at the start of `rest`, has a wrong checksum because only a part of
     /// it was written over the old contents of the file: zeroes, or an older log.
-    fn is_partly_written(&self, rest: &[u8], remainder: &Remainder) -> bool {
+    /// `offset` is the record's position in the file.
+    fn is_partly_written(&self, offset: u64, rest: &[u8], remainder: &Remainder) -> bool {
         // Writing stopped within the header: no record has the type 0.
         if remainder.written_length() <= TYPE_OFFSET {
             return true;
@@ -333,7 +340,14 @@ impl<'a, R: Read> PhysicalReader<'a, R> {
         }
         // The file ends with the record. Many records end in zeroes as they are written, so those
         // zeroes need not be the cause.
-        ends_in_zeroes && !is_corrupt_before_zeroes(rest, remainder.trailing_zeroes)
+        let zeroes = remainder.trailing_zeroes;
+        let file_length = offset + remainder.length as u64;
+        let bytes_in_last_sector = (file_length - 1) % SECTOR_SIZE + 1;
+        let fills_last_sector = zeroes as u64 >= bytes_in_last_sector;
+        if ORDINARY_ZEROES.contains(&zeroes) && !fills_last_sector {
+            return false;
+        }
+        ends_in_zeroes && !is_corrupt_before_zeroes(rest, zeroes)
     }
 
     /// Reads on to the end of the file. After an intact record of this file, stops at the first

@@ -49,7 +49,11 @@ fn zeroes_at_the_end_of_the_newest_wal_are_an_incomplete_last_record() {
         .iter()
         .flat_map(|border| border.saturating_sub(8)..(border + 9).min(bytes.len()));
 
-    for start in near_borders.chain([4096, bytes.len() - 30]) {
+    // `zeroes_that_integers_explain_count_only_if_they_fill_a_sector` covers these.
+    let few_zeroes = bytes.len() - 11..=bytes.len() - 4;
+    let starts = near_borders.filter(|start| !few_zeroes.contains(start));
+
+    for start in starts.chain([4096, bytes.len() - 30]) {
         let complete_records = ends.iter().filter(|end| **end <= start).count();
         match verify_logs(&[&zeroed_from(&bytes, start)]) {
             Ok(summary) => assert_eq!(summary.batches, complete_records as u64, "{start}"),
@@ -115,10 +119,25 @@ fn zeroes_that_were_written_do_not_hide_corruption_in_the_last_record() {
             flipped[bit / 8] ^= 1 << (bit % 8);
             assert!(!is_torn(&flipped), "{zeroes} zeroes, bit {bit}");
         }
-        // The checksum rules out any other change only if it is longer than the zeroes.
+        // Only many zeroes can hide any other change.
         let mut overwritten = writer.bytes.clone();
         overwritten[20..25].fill(0x11);
-        assert!(zeroes >= 4 || !is_torn(&overwritten), "{zeroes} zeroes");
+        assert!(zeroes >= 12 || !is_torn(&overwritten), "{zeroes} zeroes");
+    }
+}
+
+#[test]
+fn zeroes_that_integers_explain_count_only_if_they_fill_a_sector() {
+    const SECTOR: usize = 512;
+    for zeroes in 4..12 {
+        for (bytes_in_last_sector, is_torn) in [(zeroes, true), (zeroes + 1, false)] {
+            let length = SECTOR + bytes_in_last_sector;
+            let mut writer = LogWriter::default();
+            writer.record(&batch_with(1, &vec![0xab; length - HEADER - BATCH_HEADER]));
+
+            let (_, fault) = damage(verify(&zeroed_from(&writer.bytes, length - zeroes)));
+            assert_eq!(fault == Fault::Overwritten, is_torn, "{zeroes} zeroes");
+        }
     }
 }
 
