@@ -25,6 +25,7 @@ const REPAIR: &str =
 
 const SLIVERS: &str = "shard-99/primary-slivers";
 const SHARD_STATUS: &str = "shard-99/status";
+const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
 const OUTSIDE: &str = "Damage outside the tables";
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -183,7 +184,10 @@ fn assert_diagnosis(host: &Host, case: &[(File, Damage)]) {
             continue;
         }
 
-        is_reported = true;
+        // Only `status` reads the rows of this table, and so finds a corrupt block in it.
+        let is_found_by_scan =
+            line == STATUS && case.contains(&(File::ReplacedTable(AGGREGATE), Damage::ZeroedStart));
+        is_reported |= !is_found_by_scan;
         assert!(
             says(&["docs/recovery.md", "--replace-tables", "newline to CURRENT"]),
             "{context}"
@@ -200,7 +204,8 @@ fn assert_diagnosis(host: &Host, case: &[(File, Damage)]) {
     assert!(contents(&host.path("db")) == before, "{case:?}");
 
     if is_reported {
-        host.run(CHECK).exits(1);
+        let check = host.run(CHECK);
+        assert_eq!(check.code, Some(1), "{case:?}: {}", printed(&check));
     }
     if kept_family.is_none() && !has(File::Manifest) && !has(File::Current) {
         host.run(REPAIR).exits(0);
