@@ -286,8 +286,9 @@ fn killed_at_steps(mode: Mode, seed: u64, kinds_of_steps: Option<usize>) {
         processes += 1;
     }
     for _ in 0..random_kills() {
+        // These kills are not counted as kinds, because timing decides which step they hit.
         let step = node.rng.random_range(0..steps(mode));
-        hit.insert(node.run_killed_at_step(step, &[]));
+        node.run_killed_at_step(step, &[]);
         processes += 1;
     }
     if let Some(expected) = kinds_of_steps {
