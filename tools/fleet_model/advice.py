@@ -36,7 +36,11 @@ class Advice:
 def arguments_of(printed: str) -> list[str]:
     """The arguments of a printed `blob-snapshot` command; none for another program."""
     words = shlex.split(printed)
-    return words[words.index("blob-snapshot") + 1 :] if "blob-snapshot" in words else []
+    for index, word in enumerate(words):
+        # A binary that is not installed is named by its path.
+        if word.rpartition("/")[2] == "blob-snapshot":
+            return words[index + 1 :]
+    return []
 
 
 def has_option(words: list[str], option: str) -> bool:
