@@ -62,8 +62,8 @@ pub(super) fn certify_new_blobs(tables: &mut Tables) -> Result<()> {
     apply_to_blobs(tables, &NEW_BLOBS, ChangeType::Certify, CERTIFY_INDEX)
 }
 
-/// Handles an event after those of the new blobs. If this write survives the loss of theirs, the
-/// node does not replay them, and its tables stay wrong.
+/// Handles an event that follows the new blobs' events. If this write survives while the writes of
+/// the earlier events are lost, the node does not replay those events, and its tables stay wrong.
 pub(super) fn register_later_blob(tables: &mut Tables) -> Result<()> {
     apply_to_blobs(
         tables,

@@ -1,7 +1,7 @@
 //! Finds the data that RocksDB's own repair (`RepairDB`, which `ldb repair` runs) has dropped from
 //! a database. Nothing here writes.
 //!
-//! That repair moves the manifest and the logs to the subdirectory `lost`, and writes a new
+//! `RepairDB` moves the manifest and the logs to the subdirectory `lost`, and writes a new
 //! manifest from the SST files alone. The new manifest lacks:
 //!
 //! - the SST files, if the repair was interrupted, because it adds them last;

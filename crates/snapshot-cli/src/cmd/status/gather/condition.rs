@@ -99,9 +99,9 @@ pub(super) fn warn_of_unread_marks(error: &CliError, out: &mut Output) {
 struct Lag {
     /// Completes the verdict "this node is behind: ...".
     reason: String,
-    /// What is wrong, for the warning.
+    /// The warning's description of the lag.
     problem: String,
-    /// What to do about it.
+    /// The operator's next step to end the lag.
     advice: String,
 }
 
