@@ -18,7 +18,7 @@ const SWITCHERS: [&str; 3] = ["sudo", "runuser", "su"];
 /// Limits the search, which a reused process ID could otherwise turn into a loop.
 const MAX_ANCESTORS: usize = 16;
 
-/// What must precede this program's arguments in the operator's shell.
+/// How the operator started this program, which decides how a suggested command begins.
 pub(super) enum Launch {
     /// Only the program: the shell's user has run it.
     Direct,
@@ -73,8 +73,12 @@ impl Launch {
 /// which it was started.
 pub(super) fn program() -> String {
     let typed = env::args_os().next().unwrap_or_default();
+    if typed.is_empty() {
+        return PROGRAM.to_owned();
+    }
+
     // Without `PATH`, this process has an environment that says nothing about the operator's.
-    let Some(dirs) = search_path().filter(|_| !typed.is_empty()) else {
+    let Some(dirs) = search_path() else {
         return PROGRAM.to_owned();
     };
 

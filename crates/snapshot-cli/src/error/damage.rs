@@ -49,11 +49,16 @@ pub(crate) fn advice_for_node(error: &OpenError) -> Option<String> {
     let is_log_damaged = is_wal_rejected || has_damaged_log(error);
 
     let procedure = procedure_for_reader(&diagnosis, is_log_damaged);
+    let torn_tail_advice = if is_log_damaged {
+        None
+    } else {
+        advice_on_torn_tail(error)
+    };
     let steps = [
         describe_node_startup(opens, is_log_damaged),
         advice_on_missing_log(error),
         Some(&procedure),
-        advice_on_torn_tail(error).filter(|_| !is_log_damaged),
+        torn_tail_advice,
     ];
     let steps: Vec<&str> = steps.into_iter().flatten().collect();
     Some(steps.join("; "))

@@ -112,7 +112,7 @@ fn sizes_of(db: &Path, wanted: impl Fn(&str) -> bool) -> Option<Vec<u64>> {
 
 /// A damaged log that an earlier run has seen, and that the files no longer show.
 pub(super) struct HiddenDamage {
-    /// What has hidden the damage.
+    /// The change to the database that has hidden the damage.
     change: &'static str,
     /// Whether the damage was seen in other files, of which this database is a copy. The copy may
     /// have been made before the damage.
@@ -229,7 +229,11 @@ impl SeenDamage {
     /// Whether the node's own entry already records damage in this very database. That earlier
     /// record must stay, because only it shows a start in between.
     fn is_saved_for(&self, files: &FileState) -> bool {
-        let saved = self.damaged.as_ref().filter(|_| !self.has_moved);
+        if self.has_moved {
+            return false;
+        }
+
+        let saved = self.damaged.as_ref();
         saved.is_some_and(|saved| saved.identity == files.identity)
     }
 }

@@ -49,7 +49,7 @@ impl SeenDatabase {
         Ok(Self {
             dir,
             saved,
-            replaced: earlier.filter(|_| is_replaced),
+            replaced: if is_replaced { earlier } else { None },
         })
     }
 
