@@ -8,7 +8,8 @@ from dataclasses import dataclass
 
 from .files import decode_blob_id
 
-BOOTSTRAP = re.compile(r"`([^`]*blob-snapshot bootstrap [^`]*)`")
+# The binary's path is quoted if it has a space.
+BOOTSTRAP = re.compile(r"`([^`]*blob-snapshot['\"]? bootstrap [^`]*)`")
 BLOB_ID = re.compile(r"(?<![\w/-])[\w-]{43}(?![\w-])")
 DIGEST = re.compile(r"\b[0-9a-f]{64}\b")
 HOLDER = re.compile(r"disputed blobs of (\S+)")

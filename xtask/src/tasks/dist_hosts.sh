@@ -46,7 +46,10 @@ make_debian() {
     for attempt in first last; do
         rm -rf --one-file-system "$cache"
         mkdir -p "$cache"
-        unshare --mount debootstrap "${debootstrap_args[@]}" "$cache/root" > "$cache/log" 2>&1 && break
+        # debootstrap fails if its target has a space, so it sees the cache as /mnt.
+        # shellcheck disable=SC2016
+        unshare --mount sh -ec 'mount --bind "$0" /mnt; debootstrap "$@" /mnt/root' \
+            "$cache" "${debootstrap_args[@]}" > "$cache/log" 2>&1 && break
         [ $attempt = first ] || fail "debootstrap failed: $(tail -n 5 "$cache/log")"
     done
     unshare --mount --pid --fork --net chroot "$cache/root" \

@@ -291,7 +291,11 @@ impl Message {
 /// `status` is skipped, because it changes nothing.
 fn last_printed_command(text: &str) -> Option<&str> {
     let mut commands = text.split(['`', '\n']).filter_map(|part| {
-        let (_, arguments) = part.split_once("blob-snapshot ")?;
+        // The binary's path is quoted if it has a space.
+        let ends_of_program = ["blob-snapshot' ", "blob-snapshot\" ", "blob-snapshot "];
+        let (_, arguments) = ends_of_program
+            .iter()
+            .find_map(|end| part.split_once(end))?;
         Some(arguments)
     });
     commands
