@@ -124,7 +124,9 @@ impl Manifest {
     }
 
     /// The first log that RocksDB replays (`DBImpl::RecoverLogFiles`).
-    pub(crate) fn first_log(&self) -> u64 {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn first_log(&self) -> u64 {
         let numbers = self.families.values().map(|family| family.log_number);
         self.min_log_number.max(numbers.min().unwrap_or(0))
     }

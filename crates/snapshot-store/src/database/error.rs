@@ -8,6 +8,7 @@ use crate::limits::LimitError;
 use crate::rocks::{is_checksum_mismatch, without_compression};
 use node_tables::{AnyFamily, ColumnFamily, GARBAGE_COLLECTOR_FAMILY, NODE_STATUS_FAMILY};
 use rocksdb_logs::WalError;
+use snapshot_file::filesystem::parent;
 use snapshot_file::lock::LockError;
 use snapshot_format::Digest;
 
@@ -212,7 +213,8 @@ pub enum OpenError {
         source: rocksdb::Error,
     },
     /// RocksDB's own repair (`ldb repair`) has left `files` out of the database. They are SST files
-    /// if it was interrupted. Even if it finished, it leaves out blob files and logs.
+    /// if it was interrupted. Even if it finished, it leaves out blob files, logs, and the SST
+    /// files of a restore.
     #[error("{}", describe_rocksdb_repair(path, files))]
     UnfinishedRepair { path: PathBuf, files: Vec<PathBuf> },
     /// The same damage as [`Self::AheadOfLogs`], but detected from the manifest rather than by
@@ -346,7 +348,19 @@ fn describe_rocksdb_repair(path: &Path, files: &[PathBuf]) -> String {
     let db = path.display();
     let names = list_names(files);
     let extension = files.first().and_then(|file| file.extension());
+    let are_in_lost = files.iter().all(|file| parent(file) == path.join(LOST_DIR));
+    let uses_manifest_of_repair = rocksdb_logs::read_manifest(path)
+        .is_ok_and(|manifest| rocksdb_repair::has_log_numbers_of_repair(&manifest));
+
     let failure = match extension.and_then(|extension| extension.to_str()) {
+        _ if are_in_lost && !uses_manifest_of_repair => format!(
+            "RocksDB's repair of {db} (ldb repair) is only partly undone: {LOST_DIR}/ still has \
+             {names}"
+        ),
+        Some("sst") if are_in_lost => format!(
+            "RocksDB's repair of {db} (ldb repair) has dropped the column families whose rows are \
+             in {names}"
+        ),
         Some("blob") => format!(
             "RocksDB's repair of {db} (ldb repair) has dropped the blob files, which hold slivers: \
              its manifest does not list {names}, and a node would delete these files"
@@ -363,8 +377,10 @@ fn describe_rocksdb_repair(path: &Path, files: &[PathBuf]) -> String {
 
     let undo = |manifest: &str| {
         format!(
-            "to undo that repair, move the files in {db}/{LOST_DIR}/ back to {db}, write \
-             {manifest} and a newline to CURRENT, and run this again"
+            "to undo that repair, give all files in {db} back to the node's user (sudo chown -R), \
+             move any files in {db}/{LOST_DIR}/ back to {db}, and write {manifest} and a newline \
+             to CURRENT; then, before any start, repair the database with `bootstrap \
+             --replace-tables --keep-old`"
         )
     };
     let way_back = match rocksdb_repair::original_manifest(path) {

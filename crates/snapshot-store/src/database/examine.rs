@@ -21,6 +21,7 @@ use super::directory::{
     has_restored_files, require_database, require_no_dropped_files, require_own_logs,
 };
 use super::error::{OpenError, OpenWarning, unreadable};
+use super::rocksdb_repair;
 
 const READING_WAL: Stage = Stage {
     name: "reading the WAL",
@@ -229,7 +230,15 @@ pub(crate) fn examine_with(
 /// Checks the manifest. Returns a warning if the directory has SST files that the manifest does not
 /// list.
 fn verify_manifest(path: &Path, is_live: bool) -> Result<Option<OpenWarning>, OpenError> {
-    rocksdb_logs::verify_manifest(path)?;
+    if let Err(error) = rocksdb_logs::verify_manifest(path) {
+        let Some(manifest) = rocksdb_repair::manifest_not_moved_back(&error) else {
+            return Err(error.into());
+        };
+        let path = path.to_path_buf();
+        let files = vec![manifest];
+        return Err(OpenError::UnfinishedRepair { path, files });
+    }
+
     let (manifest, files) = match rocksdb_logs::compare_table_files(path)? {
         TableFiles::Compared {
             manifest,

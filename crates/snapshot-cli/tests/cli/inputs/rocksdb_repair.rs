@@ -101,12 +101,53 @@ fn rocksdb_repair_is_refused_with_a_way_back_that_keeps_the_slivers() {
         assert_all_commands_fail(&host, &[&advice]);
 
         move_back(&host, |_| true);
+        assert_all_commands_fail(&host, &[&advice, "chown", "repair the database with"]);
+
         fs::write(host.path("db/CURRENT"), original + "\n").expect("written");
         host.run(CHECK_FILES).exits(0);
         host.run(REPAIR).exits(0);
         let db = host.open("db");
         let slivers = db.cf_handle(SLIVERS).expect("a column family");
         assert_eq!(db.get_cf(slivers, "sliver"), Ok(Some(vec![7; 200])));
+    }
+}
+
+#[test]
+fn rocksdb_repair_is_recognized_if_the_undo_changes_current_first() {
+    let host = stopped_node(SliverIn::Wal);
+    let original = current_manifest(&host);
+    run_rocksdb_repair(&host);
+
+    let advice = format!("write {original} and a newline to CURRENT");
+    fs::write(host.path("db/CURRENT"), format!("{original}\n")).expect("written");
+    assert_all_commands_fail(&host, &["only partly undone", &advice]);
+    move_back(&host, |name| name == original);
+    assert_all_commands_fail(&host, &["only partly undone", ".log", &advice]);
+
+    move_back(&host, |_| true);
+    host.run(CHECK_FILES).exits(0);
+}
+
+#[test]
+fn rocksdb_repair_is_recognized_in_a_database_that_bootstrap_has_created() {
+    for has_run in [false, true] {
+        let host = Host::new(2);
+        host.run("bootstrap --config node.yaml --peer peer")
+            .exits(0);
+        if has_run {
+            let mut db = host.open("db");
+            db.create_cf(SLIVERS, &Options::default()).expect("created");
+            let slivers = db.cf_handle(SLIVERS).expect("just created");
+            db.put_cf(slivers, "sliver", [7; 200]).expect("written");
+        }
+        let original = current_manifest(&host);
+        run_rocksdb_repair(&host);
+
+        let advice = format!("write {original} and a newline to CURRENT");
+        assert_all_commands_fail(&host, &["do not start the node", &advice]);
+        move_back(&host, |_| true);
+        fs::write(host.path("db/CURRENT"), original + "\n").expect("written");
+        host.run(CHECK_FILES).exits(0);
     }
 }
 
