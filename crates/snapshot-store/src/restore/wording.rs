@@ -93,8 +93,9 @@ impl RestoreWarning {
             ),
             Self::CorruptFile { cause } => format!(
                 "{cause}; a repair does not replace this file, so the node cannot read its rows, \
-                 and a start fails if RocksDB happens to open it (docs/recovery.md, \"Damage \
-                 outside the tables\")"
+                 a start fails if RocksDB happens to open it, and RocksDB refuses all writes after \
+                 a compaction of it; the cure is an intact copy of the file (docs/recovery.md, \
+                 \"Damage outside the tables\")"
             ),
         }
     }
@@ -127,10 +128,10 @@ fn effect_of_unread(family: &str) -> &'static str {
     if family == ColumnFamily::AggregateBlobInfo.name() {
         "marks of invalid blobs in the unread rows are lost unless the snapshot or a list has them"
     } else if family == "metadata" {
-        "a repair does not replace it, so the node fails to read the damaged rows, and may not \
-         delete the data of some expired blobs; the blobs of those rows keep their flag \
-         is_metadata_stored, so their metadata may not be listed as missing (docs/recovery.md, \
-         \"Damage outside the tables\")"
+        "a repair does not replace it: at the next compaction of the corrupt file, RocksDB refuses \
+         all writes, and the node then exits at every start; the cure is an intact copy of that \
+         file (docs/recovery.md, \"Damage outside the tables\"); until then, the node fails to \
+         read the damaged rows, and their metadata may not be listed as missing"
     } else {
         "the restore replaces it"
     }
