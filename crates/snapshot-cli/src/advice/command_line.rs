@@ -5,13 +5,15 @@
 //! must fill in.
 
 use std::env;
+use std::path::Path;
 use std::sync::LazyLock;
 
 use rustix::process::geteuid;
 use snapshot_format::BlobId;
 
 use crate::advice::hint::{account, quoted};
-use crate::advice::launch::{self, Launch, PROGRAM};
+use crate::advice::launch::{self, Launch};
+use crate::advice::storage_dir;
 use crate::advice::verbatim::suggested;
 
 /// The environment variable with the HTTP headers for a Sui RPC provider, one per line. The headers
@@ -123,9 +125,22 @@ pub(crate) fn explain_placeholders(command: &str) -> Option<String> {
     Some(format!("replace {}", replacements.join(", and ")))
 }
 
-/// The start of a command that runs this program as the node's user.
-pub(crate) fn as_node_user() -> String {
-    format!("{} {PROGRAM}", sudo_to(NODE_USER))
+/// The start of a command that runs this binary as the owner of the database `db`. If that owner is
+/// unknown, the command names the node's user in the default installation.
+pub(crate) fn as_owner_of(db: Option<&Path>) -> String {
+    let owner = db.and_then(storage_dir::owner);
+    let has_switched_to_owner =
+        owner == Some(geteuid().as_raw()) && !matches!(Launch::of_this_process(), Launch::Direct);
+    if has_switched_to_owner {
+        return as_this_user();
+    }
+
+    let user = owner.map_or_else(|| NODE_USER.to_owned(), name_for_sudo);
+    format!("{} {}", sudo_to(&user), quoted(&launch::program()))
+}
+
+fn name_for_sudo(uid: u32) -> String {
+    account(uid).map_or_else(|| format!("#{uid}"), |account| account.name)
 }
 
 /// The start of a command that runs this program again as the same user, from the shell that ran
@@ -138,7 +153,7 @@ pub(crate) fn as_this_user() -> String {
 
 fn start_of_this_command() -> String {
     let uid = geteuid().as_raw();
-    let user = account(uid).map_or_else(|| format!("#{uid}"), |account| account.name);
+    let user = name_for_sudo(uid);
     let program = quoted(&launch::program());
     // systemd sets `INVOCATION_ID` for a service. The operator reads a service's advice in the
     // journal while logged in as another user, and so needs `sudo`. The same holds in the shell of

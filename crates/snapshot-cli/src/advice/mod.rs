@@ -7,5 +7,6 @@ mod launch;
 pub(crate) mod mount;
 pub(crate) mod peer_location;
 pub(crate) mod procedure;
+pub(crate) mod running_node;
 pub(crate) mod storage_dir;
 pub(crate) mod verbatim;

@@ -7,7 +7,7 @@
 //! There is one repair, whatever the cause. A damaged log adds a step to it, in
 //! [`Procedure::with_damaged_log`].
 //!
-//! This module looks only at the names of files, never at their contents.
+//! This module looks only at the names of files and at who has them open, never at their contents.
 
 use std::fmt::{self, Display, Formatter};
 use std::path::{Path, PathBuf};
@@ -17,8 +17,9 @@ use snapshot_file::filesystem::is_same_file;
 use snapshot_file::lock::{self, LockState};
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 
-use crate::advice::command_line::{as_node_user, as_this_user, quoted_command};
+use crate::advice::command_line::{as_owner_of, quoted_command};
 use crate::advice::hint::quoted_path;
+use crate::advice::running_node::may_be_running;
 use crate::advice::storage_dir::{Contents, may_have_manifest};
 use crate::advice::verbatim::suggested;
 
@@ -29,15 +30,19 @@ pub(crate) const SEE_REPAIR: &str = "(docs/recovery.md, \"Repair a database\")";
 pub(crate) const DO_NOT_START: &str =
     "do not start the node before the repair, because a start hides that writes were lost";
 
-/// The first step for such a database if its node is still running. RocksDB does not flush at a
-/// stop, so stopping the node would turn the damage into a loss.
-const SAVE_WRITES: &str = "keep the node running, because it still has those writes in memory: \
-    save them with a flush, or hold a deleted log open through /proc/PID/fd during the stop \
-    (docs/recovery.md, \"Save the writes of a running node\")";
+/// The first step for such a database if it is locked. RocksDB does not flush at a stop, so stopping
+/// a node would turn the damage into a loss. But the lock may also belong to a repair, or to a start
+/// that keeps failing, so the step has a condition.
+const SAVE_WRITES: &str = "if the node is serving requests, it still has those writes in memory, \
+    so keep the node running until a flush has saved them, and run `status` before the stop to \
+    confirm that (docs/recovery.md, \"Save the writes of a running node\")";
 
 /// The node that the running command works on. This is a global because most advice is chosen in
 /// conversions of errors, which cannot see the command's options.
 static NODE: OnceLock<KnownNode> = OnceLock::new();
+
+/// Like [`NODE`], for a command that was given a database, which may be only a copy.
+static GIVEN_DATABASE: OnceLock<PathBuf> = OnceLock::new();
 
 struct KnownNode {
     db: PathBuf,
@@ -52,11 +57,24 @@ pub(crate) fn remember_node(db: &Path, bootstrap: &str) {
     });
 }
 
+/// Records the database that the command works on, so that a suggested repair runs as its owner.
+#[cfg(feature = "database")]
+pub(crate) fn remember_database(db: &Path) {
+    GIVEN_DATABASE.get_or_init(|| db.to_owned());
+}
+
 /// The node's `bootstrap` command with `options` appended, in backticks.
 pub(crate) fn bootstrap_with(options: &str) -> String {
+    let unknown_db = None;
+    bootstrap_for(unknown_db, options)
+}
+
+/// Like [`bootstrap_with`], for advice that may know which database `db` it is about.
+fn bootstrap_for(db: Option<&Path>, options: &str) -> String {
+    let db = db.or(GIVEN_DATABASE.get().map(PathBuf::as_path));
     let bootstrap = match NODE.get() {
         Some(node) => node.bootstrap_command.clone(),
-        None => format!("{} bootstrap --config CONFIG", as_node_user()),
+        None => format!("{} bootstrap --config CONFIG", as_owner_of(db)),
     };
     quoted_command(&format!("{bootstrap} {options}"))
 }
@@ -93,6 +111,9 @@ pub(crate) enum Procedure<'a> {
     FinishRestore,
     /// Keep the database and ask for help, because a repair cannot fix these column families.
     KeepOtherFiles(Vec<String>),
+    /// Keep the node running and ask for help, because a repair cannot replace the damaged file,
+    /// and the node may have its only copy open.
+    KeepRunning,
     /// Create a database, because none exists.
     Create,
     /// Give up the existing database, and create a new one.
@@ -101,6 +122,18 @@ pub(crate) enum Procedure<'a> {
 
 impl<'a> Procedure<'a> {
     pub(crate) fn choose(db: &'a Path, evidence: Evidence) -> Self {
+        let if_stopped = Self::for_stopped_node(db, evidence);
+        let is_beyond_repair = matches!(
+            if_stopped,
+            Self::KeepOtherFiles(_) | Self::Create | Self::Discard
+        );
+        if is_beyond_repair && may_be_running(db) {
+            return Self::KeepRunning;
+        }
+        if_stopped
+    }
+
+    fn for_stopped_node(db: &'a Path, evidence: Evidence) -> Self {
         match evidence {
             Evidence::Repairable => Self::Repair,
             Evidence::OutsideTables(families) => Self::KeepOtherFiles(families),
@@ -122,10 +155,13 @@ impl<'a> Procedure<'a> {
 
     /// Adds the steps for a corrupt or missing log, if the database in `db` has one now.
     pub(crate) fn with_damaged_log(self, db: &Path, has_damaged_log: bool) -> Self {
-        if !has_damaged_log {
+        // A flush would not make the stop of such a node safe.
+        if !has_damaged_log || self == Self::KeepRunning {
             return self;
         }
-        if let Ok(LockState::Held { .. }) = lock::holder(db) {
+
+        let is_locked = matches!(lock::holder(db), Ok(LockState::Held { .. }));
+        if is_locked || may_be_running(db) {
             return Self::AfterSavingWrites(Box::new(self));
         }
         Self::WithDamagedLog(Box::new(self))
@@ -140,18 +176,19 @@ impl<'a> Procedure<'a> {
     /// The advice for a damaged database that may be only a copy, which the operator can simply
     /// take again. `db` is `None` if the error does not name the database.
     pub(crate) fn unless_copy(&self, db: Option<&Path>) -> String {
+        let advice = self.advice(|options| bootstrap_for(db, options));
         match (NODE.get(), db) {
-            (Some(node), Some(db)) if is_same_file(&node.db, db) => self.to_string(),
+            (Some(node), Some(db)) if is_same_file(&node.db, db) => advice,
             // No node runs on a copy.
-            _ if matches!(self, Self::AfterSavingWrites(_)) => self.to_string(),
-            (Some(_), None) => format!("if this is the node's own database, {self}"),
+            _ if matches!(self, Self::AfterSavingWrites(_) | Self::KeepRunning) => advice,
+            (Some(_), None) => format!("if this is the node's own database, {advice}"),
             // No node starts on a checkpoint, and its damaged log says nothing about the node's.
             (_, Some(db)) if matches!(self, Self::WithDamagedLog(_)) && is_named_checkpoint(db) => {
                 "take a new checkpoint, or copy this one again with all its .log files".to_owned()
             }
             _ => format!(
                 "if this is a copy or a checkpoint, take a new one, into an empty directory and \
-                 with all .log files; if it is a node's own database, {self}"
+                 with all .log files; if it is a node's own database, {advice}"
             ),
         }
     }
@@ -184,8 +221,7 @@ impl<'a> Procedure<'a> {
                 format!("{DO_NOT_START}; {}", giving_up_writes(procedure))
             }
             Self::AfterSavingWrites(procedure) => format!(
-                "{SAVE_WRITES}; only if you cannot save them, {}; once it has stopped, \
-                 {DO_NOT_START}",
+                "{SAVE_WRITES}; otherwise {}; once it has stopped, {DO_NOT_START}",
                 giving_up_writes(procedure)
             ),
             Self::RewriteCurrent(db) => format!(
@@ -194,7 +230,7 @@ impl<'a> Procedure<'a> {
                  start the node, run {}",
                 suggested(&format!(
                     "{} check {} --files",
-                    as_this_user(),
+                    as_owner_of(Some(db)),
                     quoted_path(db)
                 ))
             ),
@@ -209,6 +245,10 @@ impl<'a> Procedure<'a> {
                  node's data",
                 name_families(families)
             ),
+            Self::KeepRunning => "if the node is serving requests, keep the node running, because \
+                 it may have the only copy of a missing or damaged file open; keep all files, and \
+                 ask the Walrus team (docs/recovery.md, \"Damage outside the tables\")"
+                .to_owned(),
             Self::Create => format!("check storage_path, or recover the node {SEE_LOST_DATABASE}"),
             Self::Discard => format!(
                 "no repair can keep this database: if there is no other copy, move its files aside \

@@ -5,6 +5,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{self, Path};
 
 use snapshot_file::RestoreRecord;
@@ -76,6 +77,19 @@ pub(crate) fn has_database(dir: &Path) -> bool {
         }
         Err(_) => false,
     }
+}
+
+/// The ID of the user who owns the node's files in `dir`. `None` if nothing shows that user.
+pub(super) fn owner(dir: &Path) -> Option<u32> {
+    const ROOT_ID: u32 = 0;
+
+    // Root also owns the top directory of a new disk, and `CURRENT` after `sudo ldb repair`. So
+    // root is the answer only if it owns both.
+    let owner_of = |path: &Path| Some(fs::metadata(path).ok()?.uid());
+    let owner_of_current = owner_of(&dir.join("CURRENT"));
+    let owners = [owner_of_current, owner_of(dir)];
+    let other_user = owners.into_iter().flatten().find(|uid| *uid != ROOT_ID);
+    other_user.or(owner_of_current)
 }
 
 /// Whether `path` has the name and the location of a snapshot that a node has written.

@@ -22,7 +22,9 @@ use crate::args::short_help::ShortHelp as _;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{PeersFile, Proof};
 use crate::output::{BlankLine, Emphasized, Escaped, Output, Tone, bytes};
-use crate::recovery::{self, Mirrors, OtherStoragePath, Outcome, Request, RestoreInput};
+use crate::recovery::{
+    self, Mirrors, OtherStoragePath, Outcome, Request, RestoreInput, warn_of_damaged_log,
+};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "Downloads the newest snapshot that the chain has certified, or that more than half of the \
@@ -75,7 +77,9 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
     // The peers are read only after `--if-absent`. A script may use that option before each
     // start of a node, and a mistyped peer must not prevent the start.
     let fetching = &args.fetching;
-    let node = fetching.installation(Some(db), out)?;
+    let node = fetching
+        .installation(Some(db), out)
+        .inspect_err(|error| warn_of_damaged_log(db, error, out))?;
 
     // The reservation keeps the node from opening the database. Otherwise systemd could start the
     // node while this command waits for a slow peer.
@@ -91,7 +95,9 @@ pub(crate) fn run(args: &BootstrapArgs, out: &mut Output) -> Result<()> {
          download",
     );
     let first_available_event = args.recovery.first_event_for_header();
-    let mirrors = fetching.mirrors(&node, first_available_event, DownloadTarget::Database, out)?;
+    let mirrors = fetching
+        .mirrors(&node, first_available_event, DownloadTarget::Database, out)
+        .inspect_err(|error| warn_of_damaged_log(db, error, out))?;
 
     let mut request = args.recovery.request(
         db,

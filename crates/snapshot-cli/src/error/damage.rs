@@ -8,6 +8,7 @@
 //! WAL.
 
 use std::error::Error;
+use std::path::Path;
 
 use node_tables::merge::MergeError;
 use snapshot_file::filesystem::parent;
@@ -20,6 +21,7 @@ use super::lost_writes::{has_damaged_log, lacks_earlier_write};
 use crate::advice::command_line::{self, DATABASE_FLAGS, quoted_command};
 use crate::advice::hint::Advice;
 use crate::advice::procedure::{DO_NOT_START, Evidence, Procedure, SEE_REPAIR};
+use crate::advice::running_node::may_be_running;
 use crate::advice::storage_dir::may_have_manifest;
 
 /// Follows the suggestion of `--wal-recovery tolerate-torn-tail`.
@@ -68,6 +70,10 @@ pub(crate) fn advice_for_node(error: &OpenError) -> Option<String> {
 /// discarding a database, so a reader suggests the dry run instead.
 fn procedure_for_reader(diagnosis: &Diagnosis, is_log_damaged: bool) -> String {
     let db = &diagnosis.db;
+    if must_keep_running(diagnosis) {
+        return Procedure::KeepRunning.to_string();
+    }
+
     let evidence = match diagnosis.remedy {
         Remedy::KeepOtherFiles => evidence_outside_tables(diagnosis),
         // Rewriting `CURRENT` also fixes a copy of a database, so `unless_copy` is not needed.
@@ -80,6 +86,31 @@ fn procedure_for_reader(diagnosis: &Diagnosis, is_log_damaged: bool) -> String {
     };
     let procedure = Procedure::choose(db, evidence).with_damaged_log(db, is_log_damaged);
     procedure.unless_copy(Some(db))
+}
+
+/// Whether `error` shows that a node is running with the damage that [`must_keep_running`] names.
+pub(super) fn forbids_stop(error: &OpenError) -> bool {
+    Diagnosis::of(error).is_some_and(|diagnosis| must_keep_running(&diagnosis))
+}
+
+/// Whether a node is running although its manifest, or a file outside the tables, is missing or
+/// damaged. No repair replaces such a file, and the node may have the only copy open.
+fn must_keep_running(diagnosis: &Diagnosis) -> bool {
+    let db = &diagnosis.db;
+    let is_irreplaceable = match diagnosis.remedy {
+        Remedy::KeepOtherFiles | Remedy::NewDatabase => true,
+        Remedy::RewriteCurrent => !may_have_manifest(db) || lacks_named_manifest(db),
+        Remedy::ReplaceTables | Remedy::CutWal => false,
+    };
+    is_irreplaceable && may_be_running(db)
+}
+
+/// Whether `CURRENT` is intact, but the manifest that it names is missing.
+fn lacks_named_manifest(db: &Path) -> bool {
+    match rocksdb_logs::read_manifest(db) {
+        Err(WalError::Io { path, .. }) => !path.ends_with("CURRENT"),
+        _ => false,
+    }
 }
 
 /// What the failed checks of a restore show about its database.

@@ -20,7 +20,8 @@ use snapshot_store::restore::{CursorError, Finding, Obstacle, RestoreError};
 use snapshot_store::wal::WalError;
 use snapshot_store::{CreateError, InvalidBlobsScanError, OpenError, ScanError};
 
-use super::damage::{advice_for_reader, advice_for_restore, advice_on_rows};
+use super::damage::{advice_for_reader, advice_for_restore, advice_on_rows, forbids_stop};
+use super::lost_writes::{ReplacedFile, damaged_log_number};
 use super::{CliError, Exit, FailureKind};
 use crate::advice::command_line::{as_this_user, has_any};
 use crate::advice::file_kind::{FileKind, WrongKind};
@@ -44,6 +45,19 @@ impl CliError {
             return source.is_checksum_mismatch();
         }
         self.cause().is_some_and(OpenError::is_checksum_mismatch)
+    }
+
+    /// Whether this error shows that the running node may have the only copy of a file open.
+    pub(crate) fn forbids_stop(&self) -> bool {
+        match self.cause::<ReplacedFile>() {
+            Some(replaced) => replaced.log.is_none(),
+            None => self.cause().is_some_and(forbids_stop),
+        }
+    }
+
+    /// The number of the damaged log that this error names.
+    pub(crate) fn damaged_log_number(&self) -> Option<u64> {
+        damaged_log_number(&*self.cause)
     }
 
     /// The error of a database that was opened, but cannot be read.

@@ -4,36 +4,67 @@
 use std::error::Error;
 use std::fmt::{self, Display, Formatter};
 use std::iter;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use node_tables::merge::MergeError;
 use snapshot_store::wal::{DamagedPart, Fault, WalError};
 use snapshot_store::{OpenError, ScanError};
 
-/// A running node writes to a deleted log, of which `path` is only an earlier copy.
+/// A running node writes to a log or manifest that is no longer the file `path`. Its next start
+/// will read that path, and miss the writes.
 #[derive(Debug)]
-pub(crate) struct ReplacedLog {
+pub(crate) struct ReplacedFile {
     pub(crate) path: PathBuf,
+    /// The number of the log; `None` for a manifest.
+    pub(crate) log: Option<u64>,
 }
 
-impl Display for ReplacedLog {
+impl Display for ReplacedFile {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} lacks the node's later writes, because the node has a deleted file of that name \
-             open",
+            "{} was deleted, renamed or replaced, but the node still writes to the original file",
             self.path.display()
         )
     }
 }
 
-impl Error for ReplacedLog {}
+impl Error for ReplacedFile {}
 
 /// Whether `error` or one of its sources is about a corrupt or missing log.
 pub(crate) fn has_damaged_log(error: &(dyn Error + 'static)) -> bool {
-    causes_of(error).any(|cause| {
-        cause.is::<ReplacedLog>() || cause.downcast_ref().is_some_and(shows_damaged_log)
+    causes_of(error).any(|cause| match cause.downcast_ref::<ReplacedFile>() {
+        Some(replaced) => replaced.log.is_some(),
+        None => cause.downcast_ref().is_some_and(shows_damaged_log),
     })
+}
+
+/// The number of the damaged log that `error` is about. `None` if the error names no log.
+pub(super) fn damaged_log_number(error: &(dyn Error + 'static)) -> Option<u64> {
+    causes_of(error).find_map(|cause| match cause.downcast_ref::<ReplacedFile>() {
+        Some(replaced) => replaced.log,
+        None => log_named_in(cause.downcast_ref()?),
+    })
+}
+
+fn log_named_in(error: &OpenError) -> Option<u64> {
+    let number_of = |log: &Path| log.file_stem()?.to_str()?.parse::<u64>().ok();
+    match error {
+        OpenError::UnrecoverableWal { log, .. }
+        | OpenError::Log(
+            WalError::Damaged { path: log, .. }
+            | WalError::MissingLog { path: log, .. }
+            | WalError::ShortLog { path: log, .. }
+            | WalError::SequenceOverlap { path: log, .. },
+        ) => number_of(log),
+
+        // The writes are missing from `previous`, or from any later log that precedes `path`.
+        OpenError::Log(WalError::SequenceGap { path, previous, .. }) => {
+            let before_path = number_of(path).map(|number| number.saturating_sub(1));
+            number_of(previous).max(before_path)
+        }
+        _ => None,
+    }
 }
 
 /// Whether `error` or one of its sources is about a row that has a change without the write that

@@ -28,7 +28,7 @@ use snapshot_format::{DecodeError, FormatVersion, InvalidBlobsDecodeError};
 #[cfg(feature = "database")]
 pub(crate) use self::damage::{advice_for_node, evidence_in};
 #[cfg(feature = "database")]
-pub(crate) use self::lost_writes::{ReplacedLog, has_damaged_log, lacks_earlier_write};
+pub(crate) use self::lost_writes::{ReplacedFile, has_damaged_log, lacks_earlier_write};
 pub(crate) use self::transport::{VerifyOptions, is_newer_snapshot};
 use crate::advice::file_kind::{FileKind, WrongKind};
 use crate::advice::hint::{Advice, advice_on_access, advice_on_publishing, advice_on_verifying};
@@ -285,6 +285,18 @@ fn has_damaged_log(_: &(dyn Error + 'static)) -> bool {
 #[cfg(not(feature = "database"))]
 fn lacks_earlier_write(_: &(dyn Error + 'static)) -> bool {
     false
+}
+
+#[cfg(not(feature = "database"))]
+#[expect(clippy::unused_self, reason = "this build reads no database")]
+impl CliError {
+    pub(crate) const fn forbids_stop(&self) -> bool {
+        false
+    }
+
+    pub(crate) const fn damaged_log_number(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// The advice for a file with an unknown format version or enum variant. It is empty for other

@@ -24,7 +24,7 @@ const SHOWN_EPOCHS: usize = 3;
 /// Why the operator needs a snapshot.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// The node still has its tables, so it can run and wait.
+    /// The node still has its tables, so the repair can wait.
     Repair,
     /// The node has no tables, so it cannot run until it is restored.
     LostDisk,
@@ -185,10 +185,11 @@ fn steps(
 
     match (purpose, newest_listed) {
         (Purpose::Repair, _) => {
+            // The database has not been examined, so this must not invite a start.
             steps.push(
-                "the node still has its tables, so start it again meanwhile; if it cannot run on \
-                 them, replace them with a confirmed snapshot (docs/recovery.md, \
-                 \"Recover without peers\")"
+                "the node still has its tables, so the repair can wait (docs/recovery.md, \"No \
+                 winner\"); if the node cannot run on them, replace them with a confirmed \
+                 snapshot (docs/recovery.md, \"Recover without peers\")"
                     .to_owned(),
             );
         }

@@ -20,8 +20,8 @@ use std::time::Instant;
 use snapshot_file::{BoundaryRecord, Progress, SnapshotSummary, filesystem};
 use snapshot_format::{FormatVersion, Versioned};
 use snapshot_store::restore::{
-    self, BlobCounts, Destination, Plan, RestoreError, RestoreReport, RestoreWarning, Source,
-    Tables, TargetLock,
+    self, BlobCounts, Destination, Inspection, Plan, RestoreError, RestoreReport, RestoreWarning,
+    Source, Tables, TargetLock,
 };
 
 use super::keep::{self, RestoredFrom};
@@ -31,10 +31,10 @@ use super::{
     Notice, Outcome, Reporter, Request, RestoreInput, Times, Wal, checks, target, wording,
 };
 use crate::advice::procedure::{DO_NOT_START, SEE_REPAIR};
-use crate::error::{CliError, Result};
+use crate::error::{CliError, Result, has_damaged_log};
 use crate::input::{Blob, InputPath, RequiredBlob, Summary};
 use crate::interrupt;
-use crate::output::{Escaped, FALLBACK_TEMP_DIR, bytes, one_line};
+use crate::output::{Escaped, FALLBACK_TEMP_DIR, Output, bytes, one_line};
 
 /// Restores a snapshot as `request` says. The node's tables change only at the switch, and only if
 /// every check has passed.
@@ -77,13 +77,29 @@ pub(crate) fn run(request: &Request<'_>, reporter: Reporter<'_>) -> Result<Outco
     }
 
     reporter.warn(format_args!(
-        "the repair of the WAL is not complete: {DO_NOT_START} {SEE_REPAIR}"
+        "a log is still corrupt or missing: {DO_NOT_START} {SEE_REPAIR}"
     ));
     result.map_err(CliError::with_advice_on_damaged_log)?;
     if let Some((findings, error)) = outcome.obstacles {
         outcome.obstacles = Some((findings, error.with_advice_on_damaged_log()));
     }
     Ok(outcome)
+}
+
+/// Warns if `db` has a damaged log, for a command that fails with `error` before [`run`] has
+/// examined the database. The operator would otherwise start the node again until the next attempt.
+pub(crate) fn warn_of_damaged_log(db: &Path, error: &CliError, out: &mut Output) {
+    if interrupt::causing_signal(error).is_some() {
+        return;
+    }
+
+    let inspection = out.meter().stages(|progress| Inspection::of(db, progress));
+    if let Err(RestoreError::Open(damage)) = inspection
+        && has_damaged_log(&damage)
+    {
+        let damage = one_line(&damage);
+        out.warn(format_args!("{damage}; {DO_NOT_START} {SEE_REPAIR}"));
+    }
 }
 
 /// Examines the database, under the lock that the caller has reserved, if there is one.

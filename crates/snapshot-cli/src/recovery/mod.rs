@@ -60,7 +60,7 @@ mod warning;
 mod wording;
 
 #[cfg(feature = "database")]
-pub(crate) use self::driver::run;
+pub(crate) use self::driver::{run, warn_of_damaged_log};
 #[cfg(feature = "database")]
 pub(crate) use self::if_absent::is_present;
 pub(crate) use self::mirrors::list::ListSearch;

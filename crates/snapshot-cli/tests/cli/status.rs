@@ -25,7 +25,8 @@ use crate::report::variant;
 use crate::support::stand_in::StandIn;
 use crate::support::ten_shards::command;
 use crate::support::{
-    Outcome, TempDir, cleaned, content_digest, fixture, fixture_bytes, names, run, temp_dir,
+    Outcome, TempDir, as_test_user, cleaned, content_digest, fixture, fixture_bytes, names, run,
+    temp_dir,
 };
 
 /// A content digest that matches no snapshot.
@@ -246,8 +247,10 @@ fn status_shows_the_row_in_which_the_node_differs_from_the_certified_snapshot() 
     for part in [
         "+ per_object_blob_info 0x6976e5f8",
         "per_object_blob_info: 0 only in A, 1 only in B",
-        "systemctl stop walrus-node\n  sudo -u walrus blob-snapshot bootstrap --config node.yaml \
-         --network testnet",
+        &format!(
+            "systemctl stop walrus-node\n  {}bootstrap --config node.yaml --network testnet",
+            as_test_user()
+        ),
     ] {
         assert!(text.contains(part), "{text}");
     }
@@ -608,7 +611,7 @@ fn status_prints_a_repair_command_that_works() {
     let repair = report["repair"][1].as_str().expect("a command");
     node.run(
         repair
-            .strip_prefix("sudo -u walrus blob-snapshot ")
+            .strip_prefix(&as_test_user())
             .expect("for the node's user"),
     )
     .exits(0);

@@ -27,7 +27,7 @@ use super::node_store::{Reconciled, StoredCopy, reconcile, withdraw_list};
 use super::plan::{Holdings, SnapshotFile, Writer};
 use super::publication::{Publication, require_mounted};
 use super::report::{Activity, report};
-use crate::advice::command_line::as_node_user;
+use crate::advice::command_line::as_owner_of;
 use crate::advice::procedure::remember_node;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::{
@@ -50,7 +50,7 @@ pub(super) fn run(args: &PublishArgs, config: &Path, out: &mut Output) -> Result
     let db = &installation.db;
     let options = installation.chain.as_options();
     // Later errors suggest this command if the database needs a repair.
-    remember_node(db, &format!("{} bootstrap{options}", as_node_user()));
+    remember_node(db, &format!("{} bootstrap{options}", as_owner_of(Some(db))));
     for location in &args.to {
         if let Location::Directory(store) = location {
             // A store must not be inside a database directory.

@@ -85,7 +85,10 @@ pub(crate) fn run(args: &RestoreArgs, out: &mut Output) -> Result<()> {
 
     // The options may require the snapshot to have a certain blob ID. The proof says where that ID
     // comes from, such as the chain or a certificate.
-    let required_blob = trust.requirement(out)?.map(Box::new);
+    let required_blob = trust
+        .requirement(out)
+        .inspect_err(|error| recovery::warn_of_damaged_log(&args.db, error, out))?
+        .map(Box::new);
     let origin = RestoreInput::Files(&args.snapshot, trust.proof().zip(required_blob));
     let mut request = args.recovery.request(
         &args.db,

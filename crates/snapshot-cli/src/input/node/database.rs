@@ -47,7 +47,7 @@ mod with_rocksdb {
     use crate::error::{CliError, FailureKind, Result, advice_for_node};
     use crate::input::database::opened::{TORN_TAIL_IS_IGNORED, open_running};
     use crate::input::history::describe_unknown_pool;
-    use crate::input::node::replaced_log;
+    use crate::input::node::open_files;
     use crate::interrupt::clean_up_on_signals;
     use crate::output::{Escaped, FALLBACK_TEMP_DIR, Meter, Output, one_line};
 
@@ -61,9 +61,13 @@ mod with_rocksdb {
             }
         }
 
+        /// Fails if the running node writes to a log or manifest that is not in `db`.
+        pub(crate) fn require_open_files(db: &Path) -> Result<()> {
+            open_files::require_in_directory(db)
+        }
+
         /// Like [`Self::open`], but fails if the node would lose writes at its next start.
         pub(crate) fn open_intact(db: &Path, out: &mut Output) -> Result<Self> {
-            replaced_log::require_none(db)?;
             match Self::read_marks(db, WalRecovery::TolerateTornTail, out) {
                 Err(error) if is_corrupt_record(&error) && !error.has_damaged_log() => {
                     Self::open_until_damage(db, error, out)

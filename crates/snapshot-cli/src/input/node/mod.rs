@@ -7,4 +7,4 @@ pub(super) mod host_id;
 #[cfg(feature = "database")]
 pub(crate) mod marks;
 #[cfg(feature = "database")]
-mod replaced_log;
+mod open_files;

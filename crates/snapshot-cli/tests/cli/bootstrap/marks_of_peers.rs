@@ -11,7 +11,7 @@ use snapshot_store::rocksdb::checkpoint::Checkpoint;
 use crate::bootstrap::peers::follow;
 use crate::support::databases::make_database;
 use crate::support::stand_in::StandIn;
-use crate::support::{Outcome, TempDir, command, fixture, temp_dir};
+use crate::support::{Outcome, TempDir, as_test_user, command, fixture, temp_dir};
 
 /// The real node's snapshot of epoch 6, its two marks, and a false mark.
 struct Fleet {
@@ -90,10 +90,7 @@ impl Fleet {
 
     fn repair(&self, report: &Value) -> Outcome {
         let line = report["repair"][1].as_str().expect("a repair");
-        self.run(
-            line.strip_prefix("sudo -u walrus blob-snapshot ")
-                .expect("ours"),
-        )
+        self.run(line.strip_prefix(&as_test_user()).expect("ours"))
     }
 
     fn peer_without_list(&self, name: &str, file: &str) {
@@ -273,7 +270,11 @@ fn status_warns_if_the_database_was_restored_without_a_list_of_invalid_blobs() {
         "{warnings}"
     );
     assert!(!warnings.contains("only the first step"), "{warnings}");
-    follow(fleet.dir.path(), &warnings.replace("sudo -u walrus ", "")).exits(0);
+    follow(
+        fleet.dir.path(),
+        &warnings.replace(&as_test_user(), "blob-snapshot "),
+    )
+    .exits(0);
     assert_eq!(fleet.marks_of_node(), [0, 1]);
 }
 
@@ -286,7 +287,11 @@ fn status_warns_if_the_command_that_it_suggests_is_only_the_first_step_of_a_repa
 
     let warnings = fleet.status("pending", "b c")["warnings"].to_string();
     assert!(warnings.contains("only the first step"), "{warnings}");
-    let first = follow(fleet.dir.path(), &warnings.replace("sudo -u walrus ", "")).exits(0);
+    let first = follow(
+        fleet.dir.path(),
+        &warnings.replace(&as_test_user(), "blob-snapshot "),
+    )
+    .exits(0);
     let warnings = fleet.status("pending", "b c")["warnings"].to_string();
     assert!(warnings.contains("without a complete list"), "{warnings}");
 
@@ -324,7 +329,11 @@ fn status_suggests_a_repair_that_replaces_a_wrong_mark_of_an_invalid_blob() {
         .exits(0);
 
     let warnings = fleet.status("pending", "b c")["warnings"].to_string();
-    let first = follow(fleet.dir.path(), &warnings.replace("sudo -u walrus ", "")).exits(0);
+    let first = follow(
+        fleet.dir.path(),
+        &warnings.replace(&as_test_user(), "blob-snapshot "),
+    )
+    .exits(0);
     assert!(
         first.text().contains("confirms the digest"),
         "{}",

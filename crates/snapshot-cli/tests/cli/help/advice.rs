@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::support::databases::database_with_wal;
-use crate::support::{blob_snapshot, fixture, run, temp_dir};
+use crate::support::{as_test_user, blob_snapshot, fixture, run, temp_dir};
 
 /// The long options that `text` names.
 fn options(text: &str) -> BTreeSet<String> {
@@ -26,10 +26,14 @@ fn check(dir: &Path, commands: &[&[&str]]) -> usize {
 
         for part in outcome.stderr.split('`') {
             // The options of a quoted command line belong to the command that it names.
-            let line = part.trim_start_matches("sudo -u walrus ");
-            let quoted = line
-                .strip_prefix("blob-snapshot ")
-                .and_then(|rest| rest.split(' ').next());
+            let quoted = [
+                as_test_user().as_str(),
+                "sudo -u walrus blob-snapshot ",
+                "blob-snapshot ",
+            ]
+            .into_iter()
+            .find_map(|program| part.strip_prefix(program))
+            .and_then(|rest| rest.split(' ').next());
             let command = quoted.unwrap_or(args[0]);
 
             let advised = options(part);

@@ -1,5 +1,8 @@
 //! After lost writes, every command leads to the repair, and no healthy node gets that advice.
 
+mod alarm;
+#[cfg(target_os = "linux")]
+mod running_node;
 mod status;
 
 use std::fs;
@@ -8,10 +11,11 @@ use std::path::PathBuf;
 use node_tables::merge::{BlobInfoOperand, ChangeInfo, ChangeType, PerObjectOperand};
 use node_tables::{BlobInfo, ColumnFamily};
 use snapshot_format::{BlobId, Epoch};
+use snapshot_store::Db;
 use test_support::rows::event;
 
-use crate::support::Outcome;
 use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT};
+use crate::support::{Outcome, as_test_user};
 
 const STATUS: &str = "status --config node.yaml --state state --n-shards 10";
 const WATCH: &str = "status --config node.yaml --state state --n-shards 10 --as-watch";
@@ -26,6 +30,7 @@ const PROCEDURE: &str = "Repair a database";
 const DRY_RUN: &str = "--replace-tables --keep-old --dry-run";
 const WAL_DRY_RUN: &str = "--replace-tables --keep-old --wal-recovery point-in-time --dry-run";
 const DO_NOT_START: &str = "do not start the node before the repair";
+const KEEP_RUNNING: &str = "keep the node running";
 
 const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
 const OBJECTS: &str = ColumnFamily::PerObjectBlobInfo.name();
@@ -50,6 +55,24 @@ fn stopped_node() -> Host {
     }
     drop(node);
     host
+}
+
+/// Opens the database as a running node, and adds writes to its newest log.
+fn start_and_write(host: &Host) -> Db {
+    let node = host.open("db");
+    for key in ["a", "b", "c"] {
+        node.put(key, [8; 200]).expect("written");
+    }
+    node
+}
+
+/// Runs `status`, and returns its metric of lost writes.
+fn lost_writes_metric(host: &Host) -> Option<String> {
+    host.run(&format!("{STATUS} --textfile node.prom"));
+    let metrics = fs::read_to_string(host.path("node.prom")).expect("a textfile");
+    let mut lines = metrics.lines();
+    let value = lines.find_map(|line| line.strip_prefix("blob_snapshot_lost_writes "));
+    value.map(str::to_owned)
 }
 
 fn newest_log(host: &Host) -> PathBuf {
@@ -286,6 +309,56 @@ fn failed_repair_of_a_damaged_log_forbids_a_start() {
                 .refused(3, &["already exists", DO_NOT_START]);
         }
     }
+}
+
+#[test]
+fn repair_that_finds_no_snapshot_forbids_a_start_only_if_a_log_is_damaged() {
+    let without_winner = format!("{REPAIR} --peer store");
+    let without_certificate = "restore peer.bin --db db --replace-tables --certificate missing \
+        --committee missing";
+    let lines = [
+        &without_winner,
+        &format!("{without_winner} --dry-run"),
+        &format!("{without_winner} --wal-recovery point-in-time"),
+        without_certificate,
+    ];
+
+    for damage in [corrupt_log, delete_log] {
+        let host = stopped_node();
+        assert_no_alarm(&host, &lines);
+
+        damage(&host);
+        for line in lines {
+            let outcome = host.run(line);
+            assert_ne!(outcome.code, Some(0), "{line}");
+            let text = printed(&outcome);
+            assert!(text.contains(DO_NOT_START), "{line}: {text}");
+            assert!(text.contains(".log"), "{line}: {text}");
+            assert!(!text.contains("start it again"), "{line}: {text}");
+        }
+    }
+}
+
+#[test]
+fn suggested_repair_runs_as_the_owner_of_the_database() {
+    const OTHER_USER: u32 = 54_399;
+
+    let host = stopped_node();
+    corrupt_log(&host);
+    let assert_suggested = |prefix: &str| {
+        for line in [STATUS, PUBLISH, "check db --files", "check db", "digest db"] {
+            let text = printed(&host.run(line));
+            let command = format!("`{prefix}bootstrap ");
+            assert!(text.contains(&command), "{line}: {text}");
+        }
+    };
+    assert_suggested(&as_test_user());
+
+    // Root keeps `CURRENT`, as after `sudo ldb repair`.
+    if std::os::unix::fs::chown(host.path("db"), Some(OTHER_USER), None).is_err() {
+        return test_support::skip("only root can give a directory to another user");
+    }
+    assert_suggested(&format!("sudo -u '#{OTHER_USER}' blob-snapshot "));
 }
 
 #[test]

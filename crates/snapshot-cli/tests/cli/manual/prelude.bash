@@ -10,13 +10,14 @@ sudo() {
     local directory=.
     while [[ $1 == -* ]]; do
         case $1 in
-            -u) [ "$2" = walrus ] || return 1; directory=${WALRUS_DIRECTORY:-.}; shift 2 ;;
+            -u) is_node_user "$2" || return 1; directory=${WALRUS_DIRECTORY:-.}; shift 2 ;;
             --preserve-env=*) shift ;;
             *) return 1 ;;
         esac
     done
     (cd "$directory" && "$@")
 }
+is_node_user() { [[ $1 == walrus || $1 == "#$(id -u)" || $1 == "$(id -un 2>/dev/null)" ]]; }
 chown() { command chown "${@/#walrus:walrus/$(id -u):$(id -g)}"; }
 install() {
     # Without a group, a real host gives the directory to root's group, and a restore warns about that.
@@ -88,3 +89,6 @@ files_in() { (cd "$1" && find . -maxdepth 1 -type f ! -name LOCK -exec sha256sum
 has_events() { test -s db/events/CURRENT && test -s db/event_blob_writer/CURRENT; }
 
 node_was() { test "$(xargs < "$ROOT/walrus-node.log")" = "$*"; }
+
+# A pasted block must not stop a node whose writes a flush could still save.
+node_was_left_alone() { test ! -s "$ROOT/walrus-node.log"; }

@@ -60,7 +60,7 @@ fn commands_on_the_operations_page_of_the_manual_work() {
     play("docs/operations.md", Layout::sample(), |page, layout| {
         let host = &Host::new(layout);
         page.skip("Install", 0, "apt install", DIST);
-        host.succeeds("echo true > blob-snapshot-0.15.0-x86_64-linux");
+        host.succeeds("echo true > blob-snapshot-0.15.1-x86_64-linux");
         page.run(host, "Install", 1);
         host.succeeds("test -x /usr/local/bin/blob-snapshot");
 
@@ -128,10 +128,8 @@ fn commands_on_the_recovery_page_of_the_manual_work() {
         lost_database(page, &Host::with_ten_shards(layout));
         rehearsal(page, &Host::with_ten_shards(layout));
         without_peers(page, &Host::with_ten_shards(layout));
-        for (index, command) in ["local-admin", "MainPID"].into_iter().enumerate() {
-            let heading = "Save the writes of a running node";
-            page.skip(heading, index, command, "needs a running Walrus node");
-        }
+        let heading = "Save the writes of a running node";
+        page.skip(heading, 0, "local-admin", "needs a running Walrus node");
         page.skip("Start the node", 0, "curl", "needs a running Walrus node");
     });
 }
@@ -151,7 +149,7 @@ fn wrong_tables_and_back(page: &mut Page, host: &Host) {
     assert_eq!(host.succeeds("files_in db"), before);
 
     page.run(host, REPAIR, 1);
-    host.succeeds("node_was stop; has_rows_of $V2; has_events");
+    host.succeeds("node_was_left_alone; has_rows_of $V2; has_events");
     host.succeeds("ls db/blob_info_snapshots/snapshot_epoch_11.bin.before-restore");
     let repaired = host.succeeds("files_in db");
     let again = page.run(host, REPAIR, 0);
@@ -210,7 +208,7 @@ fn damaged_wal(page: &mut Page, host: &Host) {
 
     let repair = page.run_with_option(host, REPAIR, 1, OPTION);
     assert!(repair.contains("--missing-metadata"), "{repair}");
-    host.succeeds("node_was stop stop; has_rows_of $V2; has_events");
+    host.succeeds("node_was_left_alone; has_rows_of $V2; has_events");
 }
 
 fn lost_database(page: &mut Page, host: &Host) {

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Node, WRONG};
 use crate::scripted::{Scripted, answer, file};
+use crate::support::as_test_user;
 
 fn text(value: &Value) -> String {
     value.to_string()
@@ -43,14 +44,15 @@ fn status_decides_by_majority_whether_the_node_or_a_differing_peer_is_wrong() {
     let peers = "--peer liar --peer b --peer c --peer f";
     let report = node.is("differs", peers);
     assert_eq!(report["diff"]["blob_id"], node.blob_id("11.bin", 10));
-    let tool = "sudo -u walrus blob-snapshot";
+    // Without a database, a directory that belongs to root says nothing about the node's user.
+    let tool = as_test_user().replace("sudo blob-snapshot", "sudo -u walrus blob-snapshot");
     let repair = [
         "sudo systemctl stop walrus-node",
         &format!(
-            "{tool} bootstrap --config node.yaml --replace-tables --keep-old --min-epoch 11 {peers}"
+            "{tool}bootstrap --config node.yaml --replace-tables --keep-old --min-epoch 11 {peers}"
         ),
         "sudo systemctl start walrus-node",
-        &format!("{tool} status --config node.yaml {peers} --state state"),
+        &format!("{tool}status --config node.yaml {peers} --state state"),
     ];
     assert_eq!(report["repair"], json!(repair));
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::Node;
-use crate::support::{blob_snapshot, fixture_bytes, run, run_with_input};
+use crate::support::{as_test_user, blob_snapshot, fixture_bytes, run, run_with_input};
 
 const PEERS: &str = "--peer b --peer c";
 const COPY: &str = "db/blob_info_snapshots/RESTORED_SNAPSHOT";
@@ -81,8 +81,7 @@ fn status_suggests_a_working_repair_if_the_node_was_restored_from_a_wrong_snapsh
         );
 
         let repair = report["repair"][1].as_str().expect("a repair");
-        node.run(&repair.replace("sudo -u walrus blob-snapshot ", ""))
-            .exits(0);
+        node.run(&repair.replace(&as_test_user(), "")).exits(0);
         node.is_quietly_pending(PEERS);
     }
 }

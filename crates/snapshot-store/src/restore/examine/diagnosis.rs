@@ -190,7 +190,7 @@ impl Diagnosis {
     /// Checks all SST and blob files. The `remedy` applies unless they show worse damage.
     fn of_files(db: &Path, remedy: Remedy) -> Self {
         let Some(manifest) = manifest_if_stopped(db) else {
-            return Self::new(db, remedy, Some(Opens::Unknown));
+            return Self::of_changing_files(db, remedy);
         };
 
         // `opens` starts as `None`, which leaves the answer to a replay of the WAL. A file that may
@@ -212,7 +212,24 @@ impl Diagnosis {
         // If the manifest has changed, a node is running although this process cannot see its lock.
         // Its compactions may have deleted the files that seemed to be missing.
         if manifest_if_stopped(db) != Some(manifest) {
-            return Self::new(db, remedy, Some(Opens::Unknown));
+            return Self::of_changing_files(db, remedy);
+        }
+        diagnosis
+    }
+
+    /// Like [`Self::of_files`], for a node that may be running. Its compactions delete files, but
+    /// update the manifest first. So damage counts if a second reading of the manifest confirms it.
+    fn of_changing_files(db: &Path, remedy: Remedy) -> Self {
+        let find_damage = || -> BTreeSet<(String, String)> {
+            let manifest = rocksdb_logs::read_manifest(db).unwrap_or_default();
+            damaged_files(db, &manifest)
+                .map(|(family, error)| (family.name.clone(), error.to_string()))
+                .collect()
+        };
+
+        let mut diagnosis = Self::new(db, remedy, Some(Opens::Unknown));
+        for (family, _message) in find_damage().intersection(&find_damage()) {
+            diagnosis.add_damaged_family(family);
         }
         diagnosis
     }

@@ -26,15 +26,19 @@ use crate::output::{Output, one_line};
 
 /// Returns the evidence that the database has lost writes, or will lose them at its next start.
 /// This run's reading is preferred to the `hidden` damage that an earlier run has seen.
-pub(super) fn lost_writes(reading: &Reading, hidden: Option<&HiddenDamage>) -> Option<CliError> {
-    if let Reading::Damaged(error) = reading
+pub(super) fn lost_writes(node: &Node, hidden: Option<&HiddenDamage>) -> Option<CliError> {
+    if let Reading::Damaged(error) = &node.database
         && error.shows_lost_writes()
     {
         let error = error.copy_for_printing();
         return Some(error.context("the node's database may have lost writes"));
     }
     let hidden = hidden.filter(|hidden| !hidden.is_in_copy)?;
-    Some(hidden.to_error())
+    let error = hidden.to_error(&node.db);
+    if node.database.forbids_stop() {
+        return Some(error.advise(Procedure::KeepRunning.to_string()));
+    }
+    Some(error)
 }
 
 /// Warns if the database is unreadable, or is behind the node's newest snapshot. Returns

@@ -18,11 +18,12 @@
 //! | `other` | downloads another node's snapshot, or only its header |
 //! | `marks` | compares the node's marks of invalid blobs with the peers' lists |
 //! | `condition` | checks that the node's database is intact, and has reached its newest snapshot |
-//! | `seen_damage` | remembers a damaged log, which a start of the node would hide |
+//! | `seen_damage`, `file_state` | remember a damaged log, which a start of the node would hide |
 //! | `seen_database` | remembers the node's database, which a missing mount would hide |
 
 pub(super) mod cached_claims;
 pub(super) mod condition;
+mod file_state;
 pub(super) mod last_ballots;
 mod marks;
 pub(super) mod other;
@@ -41,7 +42,7 @@ use snapshot_transport::{Catalog, Location};
 use snapshot_trust::ShardCount;
 
 use self::other::{FailedDownload, OtherSnapshot, is_fault_of_mirrors};
-use self::seen_damage::{FileState, HiddenDamage, SeenDamage};
+use self::seen_damage::{BeforeReading, HiddenDamage, SeenDamage};
 use self::seen_database::SeenDatabase;
 use self::sources::Sources;
 use super::args::StatusArgs;
@@ -72,6 +73,8 @@ pub(super) struct Check<'a> {
     pub(super) args: &'a StatusArgs,
     pub(super) node: Node,
     hidden_damage: Option<HiddenDamage>,
+    /// Whether an earlier run may have recorded damage that this run cannot read.
+    is_damage_record_unreadable: bool,
     pub(super) seen_database: SeenDatabase,
     pub(super) sources: Sources,
     pub(super) facts: Facts,
@@ -104,12 +107,12 @@ impl<'a> Check<'a> {
         let mut sources = Sources::read(args, &mut facts, out)?;
         // The directory is listed last: a boundary during the run must not make the node appear to
         // be behind.
-        let before_reading = FileState::of(&args.installation.db);
+        let before_reading = BeforeReading::of(&args.installation.db);
         let mut node = Node::open(args, &mut facts, out)?;
 
         // Damage is saved at once, because the run may be killed during a download.
-        let seen_damage = SeenDamage::load(args.state.clone(), &node)?;
-        let saved_damage = seen_damage.save(&node, before_reading.as_ref(), out);
+        let seen_damage = SeenDamage::load(args.state.clone(), &node, out)?;
+        let saved_damage = seen_damage.save(&node, &before_reading, out);
         sources.errors.extend(saved_damage.err());
         let seen_database = SeenDatabase::load(args.state.clone(), &node)?;
 
@@ -137,6 +140,7 @@ impl<'a> Check<'a> {
             args,
             node,
             hidden_damage: seen_damage.hidden(),
+            is_damage_record_unreadable: seen_damage.is_unreadable,
             seen_database,
             sources,
             facts,
@@ -247,16 +251,17 @@ impl<'a> Check<'a> {
     /// Adds to the facts whether the database is intact, and has reached the newest snapshot.
     pub(super) fn judge_database(&mut self, out: &mut Output) -> Result<()> {
         let hidden_damage = self.hidden_damage.as_ref();
-        let lost_writes = condition::lost_writes(&self.node.database, hidden_damage);
+        let lost_writes = condition::lost_writes(&self.node, hidden_damage);
         let is_readable = self.node.database.position().is_some();
         if let Some(error) = lost_writes {
             self.sources.errors.push(error);
             self.facts.has_lost_writes = Some(true);
         } else if let Some(damage_in_copy) = hidden_damage {
-            let error = damage_in_copy.to_error();
+            let error = damage_in_copy.to_error(&self.node.db);
             out.warn_with_hint(&one_line(&error), &error);
         }
-        if is_readable {
+        // Without a result, the metric keeps an earlier alarm.
+        if is_readable && !self.is_damage_record_unreadable {
             self.facts.has_lost_writes.get_or_insert(false);
         }
 
@@ -270,6 +275,15 @@ impl<'a> Check<'a> {
             _ => state,
         };
         Ok(())
+    }
+
+    /// Whether RocksDB needs a log that this run, or an earlier one, has found corrupt or missing.
+    pub(super) fn has_damaged_log(&self) -> bool {
+        let is_hidden = self
+            .hidden_damage
+            .as_ref()
+            .is_some_and(|hidden| hidden.is_log_needed && !hidden.is_in_copy);
+        is_hidden || self.node.database.has_damaged_log()
     }
 
     /// Derives the node's record of `epoch`, with a blob ID for each number of shards that the

@@ -2,8 +2,12 @@
 //!
 //! A node that starts on such a WAL drops writes, and its database looks intact afterwards. systemd
 //! can restart the node before anyone has read the alert, so the alert must outlast that start. It
-//! ends if the tables are replaced, or if the WAL is intact again before the start. For example,
-//! the operator may put a missing log back, or the running node may flush its writes.
+//! ends if the tables are replaced, or if no write was lost:
+//!
+//! - If the node was running, the same process must have flushed the damaged log. An intact WAL is
+//!   no proof, because a copy of the log lacks the node's later writes.
+//! - If the node was stopped, the WAL must be intact again before the start. For example, the
+//!   operator may put a missing log back.
 //!
 //! The timer shares this record with runs by hand, because the operator answers the timer's alert
 //! with such a run.
@@ -13,107 +17,84 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::file_state::FileState;
 use crate::advice::hint::quoted_path;
-use crate::advice::procedure::Procedure;
-use crate::advice::storage_dir::names_in;
+use crate::advice::procedure::{Procedure, SEE_REPAIR};
+use crate::advice::running_node::may_be_running;
 use crate::cmd::status::node::Node;
-use crate::cmd::status::node::database::tables_id;
 use crate::cmd::status::node::identity::Identity;
 use crate::cmd::status::node::reading::Reading;
 use crate::cmd::status::node::state_dir::StateDir;
 use crate::error::{CliError, FailureKind, Result};
-use crate::output::Output;
+use crate::output::{Escaped, Output};
 
 const FILE: &str = "damaged-wal.json";
 
-/// The state of a database's files at one moment. [`FILE`] has this for a damaged log.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct FileState {
-    /// The text of RocksDB's file `CURRENT`, which changes with each successful start.
-    current: String,
-    /// This changes with a repair.
-    tables_id: u32,
-    identity: Option<Identity>,
-    /// The total size of the logs. `None` if it could not be read.
-    log_bytes: Option<u64>,
-    /// The number of logs. Release 0.14 did not record it.
-    #[serde(default)]
-    logs: Option<usize>,
-    /// The total size of the manifests, which changes with each flush.
-    manifest_bytes: Option<u64>,
+/// A node's entry in [`FILE`]. Releases before 0.15.1 know only `files`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Record {
+    /// The files when the damaged log was first seen.
+    #[serde(flatten)]
+    files: FileState,
+    /// The newest log that was seen damaged while the node was running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    log_to_flush: Option<u64>,
+    /// The identity that `ldb repair` has given to the same database since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    later_identity: Option<Identity>,
 }
 
-impl FileState {
-    pub(super) fn of(db: &Path) -> Option<Self> {
-        let log_sizes = sizes_of(db, |name| name.ends_with(".log"));
-        let manifest_sizes = sizes_of(db, |name| name.starts_with("MANIFEST-"));
-        Some(Self {
-            current: fs::read_to_string(db.join("CURRENT")).ok()?,
-            tables_id: tables_id(db)?,
-            identity: Identity::of(db),
-            log_bytes: log_sizes.as_ref().map(|sizes| sizes.iter().sum()),
-            logs: log_sizes.as_ref().map(Vec::len),
-            manifest_bytes: manifest_sizes.map(|sizes| sizes.iter().sum()),
-        })
+impl Record {
+    const fn of(files: FileState) -> Self {
+        Self {
+            files,
+            log_to_flush: None,
+            later_identity: None,
+        }
     }
 
-    /// Whether `later` is this database or a copy of it, with the same tables. A backup from before
-    /// this moment does not count.
-    fn continues_in(&self, later: &Self) -> bool {
-        let has_same_origin = match (&self.identity, &later.identity) {
-            (Some(earlier), Some(later)) => earlier.has_origin_of(later),
-            (earlier, later) => earlier == later,
-        };
-        let is_copy = self.identity != later.identity;
-        let is_earlier_backup = is_copy && later.manifest_number() < self.manifest_number();
-        has_same_origin && self.tables_id == later.tables_id && !is_earlier_backup
+    /// Whether `now` is this very database, and not a copy.
+    fn is_for(&self, now: &FileState) -> bool {
+        let has_later_identity =
+            self.later_identity.is_some() && self.later_identity == now.identity;
+        self.files.identity == now.identity || has_later_identity
     }
 
-    /// RocksDB gives the manifest a higher number at each start.
-    fn manifest_number(&self) -> Option<u64> {
-        let name = self.current.trim_end();
-        name.strip_prefix("MANIFEST-")?.parse().ok()
+    /// Whether `now` is this database or a later copy of it, with the same tables.
+    fn applies_to(&self, now: &FileState) -> bool {
+        if self.is_for(now) {
+            return self.files.has_tables_of(now);
+        }
+        self.files.continues_in(now)
     }
 
-    /// Names what has happened between this state and the `later` one that hides a damaged log.
-    fn hiding_change(&self, later: &Self) -> Option<&'static str> {
-        if self.current != later.current {
-            return Some("the node has started");
-        }
-
-        // RocksDB itself deletes a log only after it has recorded a flush in the manifest.
-        let has_flushed = self.manifest_bytes != later.manifest_bytes;
-        if has_flushed {
-            return None;
-        }
-
-        let bytes_before = self.log_bytes?;
-        let bytes_after = later.log_bytes?;
-        if bytes_after < bytes_before {
-            return Some("a log has been truncated or deleted");
-        }
-        if bytes_after == bytes_before && later.logs? > self.logs? {
-            return Some("an empty log has been added");
-        }
-        None
+    fn is_flushed_in(&self, now: &FileState) -> bool {
+        self.log_to_flush
+            .is_some_and(|log| self.files.has_flushed_before(now, log))
     }
 }
 
-/// The sizes of the files in `db` whose names are `wanted`.
-fn sizes_of(db: &Path, wanted: impl Fn(&str) -> bool) -> Option<Vec<u64>> {
-    let mut sizes = Vec::new();
-    for name in names_in(db).ok()? {
-        if wanted(&name) {
-            sizes.push(fs::metadata(db.join(name)).ok()?.len());
+/// The database just before this run reads it.
+pub(super) struct BeforeReading {
+    files: Option<FileState>,
+    may_be_running: bool,
+}
+
+impl BeforeReading {
+    pub(super) fn of(db: &Path) -> Self {
+        Self {
+            files: FileState::of(db),
+            may_be_running: may_be_running(db),
         }
     }
-    Some(sizes)
 }
 
 /// A damaged log that an earlier run has seen, and that the files no longer show.
 pub(super) struct HiddenDamage {
-    /// The change to the database that has hidden the damage.
+    /// What has happened since, and may have lost the writes.
     change: &'static str,
+    /// Whether RocksDB still needs the damaged log, so that the advice for such a log applies.
+    pub(super) is_log_needed: bool,
     /// Whether the damage was seen in other files, of which this database is a copy. The copy may
     /// have been made before the damage.
     pub(super) is_in_copy: bool,
@@ -122,7 +103,7 @@ pub(super) struct HiddenDamage {
 }
 
 impl HiddenDamage {
-    pub(super) fn to_error(&self) -> CliError {
+    pub(super) fn to_error(&self, db: &Path) -> CliError {
         let place = if self.is_in_copy {
             " in the database from which this one was copied"
         } else {
@@ -134,10 +115,10 @@ impl HiddenDamage {
             self.change
         );
         let advice = format!(
-            "if you know that nothing was lost, for example because an intact log was put \
-             back in time, delete {}, which the nodes of this host share; otherwise {}",
+            "{}; only if you know that nothing was lost, delete {} instead, which the nodes of \
+             this host share",
+            Procedure::DryRun.with_damaged_log(db, self.is_log_needed),
             quoted_path(&self.record),
-            Procedure::DryRun
         );
         CliError::new(FailureKind::Database, message).advise(advice)
     }
@@ -146,10 +127,14 @@ impl HiddenDamage {
 /// The damage to the node's WAL that earlier runs of `status` have recorded.
 pub(super) struct SeenDamage {
     dir: StateDir,
-    /// The files when the damaged log was seen. `None` if no run has seen any in these tables.
-    damaged: Option<FileState>,
-    /// Whether `damaged` was recorded for another path, from which the database has moved.
+    /// The node's entry in [`FILE`], as it was loaded.
+    saved: Option<Record>,
+    /// The record that applies to the node's present tables, if there is one.
+    damage: Option<Record>,
+    /// Whether `damage` was recorded for another path, from which the database has moved.
     has_moved: bool,
+    /// Whether [`FILE`] may have a record that cannot be read.
+    pub(super) is_unreadable: bool,
     /// The files after this run's reading. A node that has started during the reading has hidden
     /// the damage from it, and only a later look at the files shows that start.
     after_reading: Option<FileState>,
@@ -157,96 +142,151 @@ pub(super) struct SeenDamage {
 
 impl SeenDamage {
     /// Loads the record of `node`, whose database has been read. `state` is the value of `--state`.
-    pub(super) fn load(state: Option<PathBuf>, node: &Node) -> Result<Self> {
+    pub(super) fn load(state: Option<PathBuf>, node: &Node, out: &mut Output) -> Result<Self> {
         let dir = StateDir::find_shared_with_timer(state)?;
         let after_reading = FileState::of(&node.db);
 
-        let own_entry: Option<Option<FileState>> = dir.load(FILE, &node.key);
+        let problem = dir.why_unusable::<Option<Record>>(FILE, &node.key);
+        if let Some(problem) = &problem {
+            out.warn_once(format!(
+                "cannot read {}: {problem}; an earlier run has recorded a damaged log there, so \
+                 unless you know that no write was lost, repair the database {SEE_REPAIR}; then \
+                 delete the file",
+                Escaped(dir.path.join(FILE).display())
+            ));
+        }
+
+        let own_entry: Option<Option<Record>> = dir.load(FILE, &node.key);
         // An entry of `null` says that the damage has gone.
         let is_cleared = matches!(own_entry, Some(None));
+        let saved = own_entry.flatten();
 
-        let mut damaged = None;
+        let mut damage = None;
         let mut has_moved = false;
         if let Some(now) = &after_reading {
-            damaged = own_entry.flatten().filter(|own| own.continues_in(now));
-            if damaged.is_none() {
-                damaged = find_at_other_path(&dir, now, is_cleared);
-                has_moved = damaged.is_some();
+            damage = saved
+                .clone()
+                .and_then(|own| continue_in(own, now, &node.db));
+            if damage.is_none() {
+                damage = find_at_other_path(&dir, now, is_cleared);
+                has_moved = damage.is_some();
             }
         }
         Ok(Self {
             dir,
-            damaged,
+            saved,
+            damage,
             has_moved,
+            is_unreadable: problem.is_some(),
             after_reading,
         })
     }
 
     pub(super) fn hidden(&self) -> Option<HiddenDamage> {
-        let damaged = self.damaged.as_ref()?;
+        let damage = self.damage.as_ref()?;
         let now = self.after_reading.as_ref()?;
+        if damage.is_flushed_in(now) {
+            return None;
+        }
+
+        let has_started = damage.files.has_started_before(now);
+        let is_log_needed = !has_started && damage.log_to_flush.is_some();
+        let change = if has_started {
+            "the node has started"
+        } else if is_log_needed {
+            "the node has not flushed that log"
+        } else {
+            damage.files.hiding_change(now)?
+        };
         Some(HiddenDamage {
-            change: damaged.hiding_change(now)?,
-            is_in_copy: damaged.identity != now.identity,
+            change,
+            is_log_needed,
+            is_in_copy: !damage.is_for(now),
             record: self.dir.path.join(FILE),
         })
     }
 
     /// Saves the damage that this run has found, or forgets damage that has gone.
-    ///
-    /// The record is the state `before_reading`. A later state could already include the start that
-    /// hides the damage, and the next run would not notice that start.
-    pub(super) fn save(
-        &self,
-        node: &Node,
-        before_reading: Option<&FileState>,
-        out: &mut Output,
-    ) -> Result<()> {
+    pub(super) fn save(&self, node: &Node, before: &BeforeReading, out: &mut Output) -> Result<()> {
         self.dir.require_readable()?;
-        let mut save = |entry: Option<&FileState>| self.dir.save(FILE, &node.key, &entry, out);
 
-        if node.database.has_damaged_log()
-            && let Some(files) = before_reading
-            && !self.is_saved_for(files)
-        {
-            return save(Some(files));
-        }
-
-        let Some(damaged) = &self.damaged else {
-            return Ok(());
+        let record = match self.with_new_damage(node, before) {
+            Some(record) => Some(record),
+            None if self.damage.is_none() => return Ok(()),
+            None if self.has_ended(node) => None,
+            // The record may have a new path or a later identity.
+            None => self.damage.clone(),
         };
-        // The logs are intact again, and nothing has hidden a loss.
-        if matches!(node.database, Reading::Readable(_)) && self.hidden().is_none() {
-            return save(None);
+        if record == self.saved && !self.has_moved {
+            return Ok(());
         }
-        // Save it under the new path, because the old path's entry will be dropped.
-        if self.has_moved {
-            return save(Some(damaged));
-        }
-        Ok(())
+        self.dir.save(FILE, &node.key, &record, out)
     }
 
-    /// Whether the node's own entry already records damage in this very database. That earlier
-    /// record must stay, because only it shows a start in between.
-    fn is_saved_for(&self, files: &FileState) -> bool {
-        if self.has_moved {
-            return false;
-        }
-
-        let saved = self.damaged.as_ref();
-        saved.is_some_and(|saved| saved.identity == files.identity)
+    /// Whether the recorded damage has lost no write. A flush counts at once, even if the reading
+    /// has failed: after the next start, nothing shows that the flush came first.
+    fn has_ended(&self, node: &Node) -> bool {
+        let is_wal_intact = matches!(node.database, Reading::Readable(_));
+        self.is_flushed() || (is_wal_intact && self.hidden().is_none())
     }
+
+    fn is_flushed(&self) -> bool {
+        match (&self.damage, &self.after_reading) {
+            (Some(damage), Some(now)) => damage.is_flushed_in(now),
+            _ => false,
+        }
+    }
+
+    /// The record that includes this run's damaged log. `None` if this run has found none.
+    ///
+    /// A new record has the state `before` the reading. A later state could already include the
+    /// start that hides the damage, and the next run would not notice that start.
+    fn with_new_damage(&self, node: &Node, before: &BeforeReading) -> Option<Record> {
+        let error = node.database.error()?;
+        let files = before.files.as_ref().filter(|_| error.has_damaged_log())?;
+
+        // An earlier record of this database must stay, because only it shows a start in between.
+        let mut record = match &self.damage {
+            Some(earlier) if earlier.is_for(files) && !self.is_flushed() => earlier.clone(),
+            _ => Record::of(files.clone()),
+        };
+        if before.may_be_running {
+            let log = error.damaged_log_number().unwrap_or(files.last_log);
+            record.log_to_flush = record.log_to_flush.max(Some(log));
+        }
+        Some(record)
+    }
+}
+
+/// Returns the node's `own` record if it applies to the database `now`, which is in `db`.
+fn continue_in(mut own: Record, now: &FileState, db: &Path) -> Option<Record> {
+    // `ldb repair` writes a new identity, which its undo keeps. A restored backup may have none.
+    let has_new_identity = now.identity.is_some() && !own.files.has_origin_of(now);
+    if has_new_identity && has_had_rocksdb_repair(db) {
+        own.later_identity.clone_from(&now.identity);
+    }
+    own.applies_to(now).then_some(own)
+}
+
+/// Whether `ldb repair` has run on the database in `db`. It moves files to the directory `lost`,
+/// after it has locked `LOCK`. If `LOCK` is newer, `lost` is left over from an earlier database.
+fn has_had_rocksdb_repair(db: &Path) -> bool {
+    let modified = |name: &str| fs::metadata(db.join(name)).ok()?.modified().ok();
+    let Some(lost) = modified("lost") else {
+        return false;
+    };
+    modified("LOCK").is_none_or(|lock| lock <= lost)
 }
 
 /// Finds the damage that was recorded for the database `now`, or for its original, while that was
 /// at another path. If this path's alarm `is_cleared`, the original of a copy no longer counts.
-fn find_at_other_path(dir: &StateDir, now: &FileState, is_cleared: bool) -> Option<FileState> {
+fn find_at_other_path(dir: &StateDir, now: &FileState, is_cleared: bool) -> Option<Record> {
     // Without an identity, the entries of other nodes would match too.
     now.identity.as_ref()?;
 
-    let entries: Vec<FileState> = dir.load_all(FILE);
+    let entries: Vec<Record> = dir.load_all(FILE);
     entries.into_iter().find(|entry| {
-        let is_original_of_copy = entry.identity != now.identity;
-        entry.continues_in(now) && !(is_cleared && is_original_of_copy)
+        let is_original_of_copy = !entry.is_for(now);
+        entry.applies_to(now) && !(is_cleared && is_original_of_copy)
     })
 }

@@ -2,9 +2,26 @@
 //! build without RocksDB learns nothing.
 
 #[cfg(feature = "database")]
-pub(crate) use self::with_rocksdb::{earlier_database, lacks_marks, tables_id};
+pub(crate) use self::with_rocksdb::{earlier_database, lacks_marks, read_manifest};
 #[cfg(not(feature = "database"))]
-pub(crate) use self::without_rocksdb::{earlier_database, lacks_marks, tables_id};
+pub(crate) use self::without_rocksdb::{earlier_database, lacks_marks, read_manifest};
+
+/// The facts in one reading of the current manifest.
+#[cfg_attr(
+    not(feature = "database"),
+    expect(dead_code, reason = "this build reads no manifest")
+)]
+pub(crate) struct ManifestFacts {
+    /// The manifest's file number. RocksDB writes a new manifest at each successful start.
+    pub(crate) number: u64,
+    /// A number that changes whenever a repair replaces the tables: the ID of the column family
+    /// `aggregate_blob_info`.
+    pub(crate) tables_id: u32,
+    /// The oldest log that RocksDB still needs.
+    pub(crate) first_log: u64,
+    /// No log that the manifest refers to has a higher number.
+    pub(crate) last_log: u64,
+}
 
 #[cfg(feature = "database")]
 mod with_rocksdb {
@@ -12,15 +29,21 @@ mod with_rocksdb {
 
     use node_tables::ColumnFamily;
 
+    use super::ManifestFacts;
     pub(crate) use crate::input::node_marks::lacks_marks;
 
-    /// A number that changes whenever a repair replaces the tables: the ID of the column family
-    /// `aggregate_blob_info`.
-    pub(crate) fn tables_id(db: &Path) -> Option<u32> {
-        let families = rocksdb_logs::read_manifest(db).ok()?.families;
+    pub(crate) fn read_manifest(db: &Path) -> Option<ManifestFacts> {
+        let manifest = rocksdb_logs::read_manifest(db).ok()?;
         let name = ColumnFamily::AggregateBlobInfo.name();
-        let (id, _) = families.iter().find(|(_, family)| family.name == name)?;
-        Some(*id)
+        let mut families = manifest.families.iter();
+        let (tables_id, _) = families.find(|(_, family)| family.name == name)?;
+        Some(ManifestFacts {
+            number: manifest.number,
+            tables_id: *tables_id,
+            first_log: manifest.first_log(),
+            // RocksDB numbers the first log of a run just before the manifest.
+            last_log: manifest.max_log_number().max(manifest.number),
+        })
     }
 
     /// Returns the backup that a restore with `--keep-old` has left, if it still exists.
@@ -34,13 +57,14 @@ mod with_rocksdb {
 mod without_rocksdb {
     use std::path::{Path, PathBuf};
 
+    use super::ManifestFacts;
     use crate::error::Result;
 
     pub(crate) const fn lacks_marks(_: &Path) -> Result<bool> {
         Ok(false)
     }
 
-    pub(crate) const fn tables_id(_: &Path) -> Option<u32> {
+    pub(crate) const fn read_manifest(_: &Path) -> Option<ManifestFacts> {
         None
     }
 

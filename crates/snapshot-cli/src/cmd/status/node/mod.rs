@@ -45,7 +45,7 @@ use self::state_dir::StateDir;
 use super::args::StatusArgs;
 use super::facts::{Claim, Facts};
 use super::record::DigestRecord;
-use crate::advice::command_line::{as_node_user, quoted_command};
+use crate::advice::command_line::{as_owner_of, quoted_command};
 use crate::advice::file_kind::FileKind;
 use crate::advice::storage_dir::has_database;
 use crate::args::SNAPSHOTS;
@@ -597,8 +597,8 @@ fn unreadable(dir: &Path, args: &StatusArgs, facts: &Facts, error: io::Error) ->
 /// How to create the database on a new disk, with a proof that is available to this operator.
 fn recovery_advice(args: &StatusArgs, facts: &Facts) -> String {
     let options = args.installation.chain.as_options() + &args.db_option();
-    let bootstrap =
-        |proof: &str| quoted_command(&format!("{} bootstrap{options}{proof}", as_node_user()));
+    let program = as_owner_of(Some(&args.installation.db));
+    let bootstrap = |proof: &str| quoted_command(&format!("{program} bootstrap{options}{proof}"));
     if !args.installation.peers.is_empty() || args.installation.peers_file.is_refused() {
         let peers = args.bootstrap_peer_options(&args.installation.peers);
         return format!("run {}, or see docs/recovery.md", bootstrap(&peers));

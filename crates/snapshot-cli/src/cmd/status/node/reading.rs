@@ -68,6 +68,11 @@ impl Reading {
         if is_optional && has_database(db) && lacks_read_access(db) {
             return Ok(Self::AccessDenied);
         }
+        // This comes first, because a node keeps running even if all its files are deleted.
+        #[cfg(feature = "database")]
+        if let Err(error) = crate::input::NodeDatabase::require_open_files(db) {
+            return Ok(Self::Damaged(error));
+        }
         if fs::metadata(db.join("CURRENT")).is_err_and(|error| !is_io_failure(&error)) {
             return Ok(Self::Absent);
         }
@@ -90,6 +95,18 @@ impl Reading {
             Self::Readable(tables) => Some(tables.position),
             _ => None,
         }
+    }
+
+    pub(crate) const fn error(&self) -> Option<&CliError> {
+        match self {
+            Self::Damaged(error) | Self::Failed(error) => Some(error),
+            _ => None,
+        }
+    }
+
+    /// Whether the running node may have the only copy of a missing or damaged file.
+    pub(crate) fn forbids_stop(&self) -> bool {
+        self.error().is_some_and(CliError::forbids_stop)
     }
 
     /// Whether a log of the WAL is corrupt or missing.

@@ -90,6 +90,31 @@ impl StateDir {
         serde_json::from_value(self.entries(name).remove(key)?).ok()
     }
 
+    /// Says why [`Self::load`] misses an entry that the file `name` may have for the node `key`.
+    /// `None` if it misses nothing, or if [`Self::require_readable`] reports the cause.
+    pub(crate) fn why_unusable<T: DeserializeOwned>(
+        &self,
+        name: &str,
+        key: &str,
+    ) -> Option<String> {
+        let path = self.path.join(name);
+        let json = match read_limited(&path) {
+            Ok(json) => json,
+            Err(error) if error.kind() == ErrorKind::PermissionDenied && path.exists() => {
+                return Some(error.to_string());
+            }
+            Err(_) => return None,
+        };
+
+        let check_entry = || -> serde_json::Result<()> {
+            let mut entries: BTreeMap<String, Value> = serde_json::from_slice(&json)?;
+            entries.remove(key).map(T::deserialize).transpose()?;
+            Ok(())
+        };
+        let error = check_entry().err()?;
+        Some(format!("it is corrupt ({error})"))
+    }
+
     /// The entries of all nodes in the file `name`, except those that are corrupt or `null`.
     pub(crate) fn load_all<T: DeserializeOwned>(&self, name: &str) -> Vec<T> {
         let entries = self.entries(name).into_values();
@@ -161,11 +186,9 @@ impl StateDir {
 
     fn entries(&self, name: &str) -> BTreeMap<String, Value> {
         let path = self.path.join(name);
-        let mut json = Vec::new();
-        let read =
-            File::open(&path).and_then(|file| file.take(MAX_FILE_SIZE).read_to_end(&mut json));
+        let read = read_limited(&path);
         // A file that this user may not read, such as one from a run as root, is replaced.
-        if let Err(error) = read
+        if let Err(error) = &read
             && !matches!(
                 error.kind(),
                 ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied
@@ -173,8 +196,16 @@ impl StateDir {
         {
             self.unreadable.get_or_init(|| (path, error.to_string()));
         }
-        serde_json::from_slice(&json).unwrap_or_default()
+        serde_json::from_slice(&read.unwrap_or_default()).unwrap_or_default()
     }
+}
+
+fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?
+        .take(MAX_FILE_SIZE)
+        .read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// Creates `dir` if necessary, and fails unless it is writable.

@@ -15,7 +15,7 @@ use snapshot_transport::{Location, Proof};
 use snapshot_trust::ShardCount;
 
 use super::lookups::{Delivery, Lookups};
-use crate::advice::command_line::as_node_user;
+use crate::advice::command_line::as_owner_of;
 use crate::advice::peer_location::can_be_peer;
 use crate::cmd::status::args::StatusArgs;
 use crate::cmd::status::facts::{Facts, Rows};
@@ -262,7 +262,7 @@ impl Repair {
         let options = &self.options;
         let mut command = format!(
             "{} bootstrap{} --replace-tables --keep-old",
-            as_node_user(),
+            as_owner_of(Some(&args.installation.db)),
             args.installation.chain.as_options()
         );
         match &options.authority {
@@ -290,7 +290,7 @@ pub(crate) fn bootstrap_command(args: &StatusArgs, options: &str) -> String {
     let node = &args.installation;
     format!(
         "{} bootstrap{}{}{} {options}",
-        as_node_user(),
+        as_owner_of(Some(&args.installation.db)),
         node.chain.as_options(),
         args.db_option(),
         args.bootstrap_peer_options(&node.peers)
@@ -316,5 +316,9 @@ fn refresh_command(args: &StatusArgs) -> String {
     }
 
     let chain = args.installation.chain.as_options();
-    format!("{} status{chain}{}", as_node_user(), args.as_options())
+    format!(
+        "{} status{chain}{}",
+        as_owner_of(Some(&args.installation.db)),
+        args.as_options()
+    )
 }

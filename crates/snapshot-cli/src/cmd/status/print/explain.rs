@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::Serialize;
 use snapshot_format::{BlobId, Epoch};
 
-use crate::advice::command_line::{as_this_user, explain_placeholders, quoted_command};
+use crate::advice::command_line::{as_owner_of, explain_placeholders, quoted_command};
 use crate::advice::hint::quoted_path;
 use crate::advice::peer_location::can_be_peer;
 use crate::advice::procedure::Procedure;
@@ -91,12 +91,7 @@ impl Explanation {
             },
         };
 
-        // Drop the commands if a log is damaged: the repair would fail, and the next command would
-        // start the node. If writes are lost and no repair is printed, advise one.
-        let has_damaged_log = check.node.database.has_damaged_log();
-        let has_lost_writes = check.facts.has_lost_writes == Some(true);
-        if has_damaged_log || (has_lost_writes && explanation.repair.is_empty()) {
-            let procedure = Procedure::DryRun.with_damaged_log(&check.node.db, has_damaged_log);
+        if let Some(procedure) = overriding_procedure(check, &explanation) {
             // An unchecked node already ends with an error that names the procedure.
             let is_named_last = verdict.status == Status::Unchecked;
             explanation = Self {
@@ -266,6 +261,22 @@ impl Explanation {
     }
 }
 
+/// The procedure that replaces the advice and the commands of `explanation`, if the state of the
+/// database makes those harmful or incomplete.
+fn overriding_procedure<'a>(check: &Check<'_>, explanation: &Explanation) -> Option<Procedure<'a>> {
+    // The commands would stop the node.
+    if check.node.database.forbids_stop() {
+        return Some(Procedure::KeepRunning);
+    }
+    // They would also start it, even if the repair has failed.
+    if check.has_damaged_log() {
+        return Some(Procedure::for_damaged_log(&check.node.db));
+    }
+
+    let has_lost_writes = check.facts.has_lost_writes == Some(true);
+    (has_lost_writes && explanation.repair.is_empty()).then_some(Procedure::DryRun)
+}
+
 /// The advice for a node that lacks a current snapshot; `None` if the verdict says enough.
 fn advice_without_snapshot(check: &Check<'_>, status: Status) -> Option<String> {
     let facts = &check.facts;
@@ -320,7 +331,8 @@ fn advice_without_snapshot(check: &Check<'_>, status: Status) -> Option<String> 
 /// if the database was not read.
 fn advice_if_stuck(check: &Check<'_>) -> Option<String> {
     check.node.database.position()?;
-    let command = format!("{} check {}", as_this_user(), quoted_path(&check.node.db));
+    let db = &check.node.db;
+    let command = format!("{} check {}", as_owner_of(Some(db)), quoted_path(db));
     Some(format!(
         "if it crashes or makes no progress, stop it, and look for a damaged row with {}",
         quoted_command(&command)

@@ -5,18 +5,16 @@ use std::process::Command;
 use std::{fs, thread};
 
 use node_tables::merge::ChangeType;
-use snapshot_store::Db;
 use snapshot_store::rocksdb::Env;
 use snapshot_store::rocksdb::backup::{BackupEngine, BackupEngineOptions};
 
 use super::{
-    AGGREGATE, DO_NOT_START, DRY_RUN, IF_ABSENT, OBJECTS, PUBLISH, REPAIR, STATUS,
-    assert_quiet_success, corrupt_log, delete_log, lose_registration, merge, newest_log, operand,
-    printed, stopped_node,
+    AGGREGATE, DO_NOT_START, DRY_RUN, IF_ABSENT, KEEP_RUNNING, OBJECTS, PUBLISH, REPAIR, STATUS,
+    assert_quiet_success, corrupt_log, delete_log, lose_registration, lost_writes_metric, merge,
+    newest_log, operand, printed, start_and_write, stopped_node,
 };
 use crate::support::real_node::{Host, SNAPSHOT};
 
-const KEEP_RUNNING: &str = "keep the node running";
 const MOUNT_FIRST: &str = "first check that the node's disk is mounted";
 
 /// Stopped nodes in both format versions, with and without peers, and their `status` commands.
@@ -33,30 +31,12 @@ fn each_set_up() -> Vec<(Host, String)> {
     set_ups
 }
 
-/// Opens the database as a running node, and adds writes to its newest log.
-fn start_and_write(host: &Host) -> Db {
-    let node = host.open("db");
-    for key in ["a", "b", "c"] {
-        node.put(key, [8; 200]).expect("written");
-    }
-    node
-}
-
 #[track_caller]
 fn assert_writes_survive_a_restart(host: &Host) {
     let node = host.open("db");
     assert_eq!(node.get("c").expect("read"), Some(vec![8; 200]));
     drop(node);
     assert_quiet_success(host, STATUS);
-}
-
-/// Runs `status`, and returns its metric of lost writes.
-fn lost_writes_metric(host: &Host) -> Option<String> {
-    host.run(&format!("{STATUS} --textfile node.prom"));
-    let metrics = fs::read_to_string(host.path("node.prom")).expect("a textfile");
-    let mut lines = metrics.lines();
-    let value = lines.find_map(|line| line.strip_prefix("blob_snapshot_lost_writes "));
-    value.map(str::to_owned)
 }
 
 /// Replaces the database with a copy, as after a change of the disk.
@@ -134,35 +114,6 @@ fn status_tells_a_running_node_to_flush_and_then_passes() {
         drop(node);
         assert_writes_survive_a_restart(&host);
     }
-}
-
-#[test]
-#[cfg(target_os = "linux")]
-fn status_passes_only_once_a_deleted_log_is_copied_completely() {
-    let host = stopped_node();
-    let node = start_and_write(&host);
-    let log = newest_log(&host);
-    delete_log(&host);
-    host.run(STATUS).refused(3, &["/proc/PID/fd"]);
-
-    let deleted = std::path::PathBuf::from(format!("{} (deleted)", log.display()));
-    let descriptors = fs::read_dir("/proc/self/fd").expect("listed").flatten();
-    let mut links = descriptors.map(|entry| entry.path());
-    let open = links.find(|link| fs::read_link(link).is_ok_and(|target| target == deleted));
-    let link = open.expect("the node has the log open");
-
-    // A copy goes out of date while the node runs.
-    fs::copy(&link, &log).expect("copied");
-    node.put("later", "write").expect("written");
-    host.run(STATUS)
-        .refused(3, &["lacks the node's later writes", KEEP_RUNNING]);
-
-    let mut held = fs::File::open(link).expect("opened");
-    drop(node);
-    let mut copy = fs::File::create(log).expect("created");
-    std::io::copy(&mut held, &mut copy).expect("copied");
-    assert_quiet_success(&host, STATUS);
-    assert_writes_survive_a_restart(&host);
 }
 
 #[test]

@@ -16,8 +16,8 @@ use crate::support::{Outcome, TempDir, cleaned, run, search_path_with};
 /// lines break at the same words.
 const HOME: &str = "/opt/walrus";
 
-/// Runs a shell script on a pseudoterminal, masks the numbers that differ between runs, and spells
-/// out the styles as tags such as `<bold>`.
+/// Runs a shell script on a pseudoterminal, masks the numbers and the user that differ between
+/// runs, and spells out the styles as tags such as `<bold>`.
 const TERMINAL: &str = r#"
 import os, re, sys
 pid, terminal = os.forkpty()
@@ -31,6 +31,7 @@ except OSError:
     pass
 text = shown.decode().replace("\r", "")
 text = re.sub(r"\d+\.\d+(\s+s)\b", r"0.000\1", text)
+text = re.sub(r"sudo -u \S+", "sudo -u walrus", text)
 text = re.sub(r"needed,\s+[\d.]+\s+\w+\s+free", "needed,\n  [space] free", text)
 for code, name in {0: "/", 1: "bold", 31: "red", 32: "green", 33: "yellow", 36: "cyan"}.items():
     text = text.replace(f"\x1b[{code}m", f"<{name}>")

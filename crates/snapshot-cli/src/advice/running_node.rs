@@ -1,0 +1,25 @@
+//! Finds out whether a node is running on a database.
+//!
+//! The lock alone does not show that. A repair holds it too, and so does a start that will fail,
+//! while it replays the WAL. Neither has any writes in memory.
+
+use std::fs;
+use std::path::Path;
+
+use snapshot_file::lock::{self, LockState};
+use snapshot_file::os;
+
+/// Whether a process has the database in `db` open for writing. If this user may not see the open
+/// files of the lock's holder, that process counts as a node.
+pub(crate) fn may_be_running(db: &Path) -> bool {
+    if os::database_writer(db).is_some() {
+        return true;
+    }
+
+    let Ok(LockState::Held { pid }) = lock::holder(db) else {
+        return false;
+    };
+    // This link needs the same permission as the links to the open files.
+    let is_visible = pid.is_some_and(|pid| fs::read_link(format!("/proc/{pid}/cwd")).is_ok());
+    !is_visible
+}

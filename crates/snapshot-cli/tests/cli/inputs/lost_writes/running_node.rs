@@ -1,0 +1,133 @@
+//! Files that are deleted, renamed or replaced under a running node.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use snapshot_store::Db;
+
+use super::{
+    KEEP_RUNNING, PUBLISH, STATUS, assert_quiet_success, lost_writes_metric, newest_log, printed,
+    start_and_write, stopped_node,
+};
+use crate::support::names;
+use crate::support::real_node::{Host, SNAPSHOT};
+
+const REPLACED: &str = "was deleted, renamed or replaced";
+
+fn manifest(host: &Host) -> PathBuf {
+    let current = fs::read_to_string(host.path("db/CURRENT")).expect("read");
+    host.path("db").join(current.trim_end())
+}
+
+/// Renames `file` as a log rotation does, and puts a complete copy in its place.
+fn rotate(file: &Path) {
+    let renamed = format!("{}.1", file.display());
+    fs::rename(file, &renamed).expect("moved");
+    fs::copy(renamed, file).expect("copied");
+}
+
+/// Deletes the files in the database whose names are `wanted`.
+fn delete(host: &Host, wanted: impl Fn(&str) -> bool) {
+    for name in names(&host.path("db")) {
+        let path = host.path("db").join(&name);
+        if wanted(&name) && path.is_file() {
+            fs::remove_file(path).expect("removed");
+        }
+    }
+}
+
+/// Gives a table, and a column family outside the tables, an SST file each.
+fn flush_files(node: &Db) {
+    for name in ["metadata", super::AGGREGATE] {
+        let family = node.cf_handle(name).expect("a column family");
+        node.delete_cf(family, [1; 32]).expect("written");
+        node.flush_cf(family).expect("flushed");
+    }
+}
+
+#[track_caller]
+fn assert_no_advice_to_stop(host: &Host, line: &str) {
+    let text = printed(&host.run(line));
+    for words in [KEEP_RUNNING, "Damage outside the tables"] {
+        assert!(text.contains(words), "{line}: {text}");
+    }
+    for words in ["stop the node", "systemctl stop", "A lost database"] {
+        assert!(!text.contains(words), "{line}: {text}");
+    }
+}
+
+#[test]
+fn status_reports_a_rotated_log_until_the_node_has_flushed() {
+    let host = stopped_node();
+    let node = start_and_write(&host);
+    rotate(&newest_log(&host));
+    host.run(STATUS).refused(3, &[REPLACED, KEEP_RUNNING]);
+    assert_eq!(lost_writes_metric(&host).as_deref(), Some("1"));
+
+    node.flush().expect("flushed");
+    assert_quiet_success(&host, STATUS);
+}
+
+#[test]
+fn status_reports_a_manifest_that_was_replaced_with_a_copy() {
+    let host = stopped_node();
+    let _node = start_and_write(&host);
+    rotate(&manifest(&host));
+    host.run(STATUS).refused(3, &[REPLACED]);
+    assert_no_advice_to_stop(&host, STATUS);
+}
+
+#[test]
+fn status_reports_a_node_that_runs_on_another_directory_but_records_no_lost_writes() {
+    let host = stopped_node();
+    fs::remove_dir_all(host.path("db/blob_info_snapshots")).expect("removed");
+    let node = start_and_write(&host);
+    fs::rename(host.path("db"), host.path("moved")).expect("moved");
+    host.copy_database("moved", "db");
+    host.copy_snapshot_to(SNAPSHOT);
+    host.run(STATUS)
+        .refused(3, &["does not use the database", "mounted"]);
+
+    drop(node);
+    assert_quiet_success(&host, STATUS);
+}
+
+#[test]
+fn status_accepts_the_other_databases_of_a_node_and_readers_of_its_files() {
+    let host = stopped_node();
+    let _node = start_and_write(&host);
+    // This database has logs and manifests with the same numbers.
+    host.unpack("healthy", "db/events");
+    drop(host.open("db/events"));
+    let _events = host.open("db/events");
+
+    let backup = format!("{}.backup", newest_log(&host).display());
+    fs::copy(newest_log(&host), &backup).expect("copied");
+    let _reader = fs::File::open(backup).expect("opened");
+    assert_quiet_success(&host, STATUS);
+}
+
+#[test]
+fn commands_do_not_stop_a_node_that_may_have_the_only_copy_of_a_file() {
+    let losses: [fn(&Host); 4] = [
+        |host| delete(host, |name| name.starts_with("MANIFEST-")),
+        |host| fs::write(manifest(host), [7; 100]).expect("written"),
+        |host| delete(host, |name| name.ends_with(".sst")),
+        |host| delete(host, |_| true),
+    ];
+    for lose in losses {
+        let host = stopped_node();
+        let node = start_and_write(&host);
+        flush_files(&node);
+        lose(&host);
+        assert_no_advice_to_stop(&host, STATUS);
+        assert_no_advice_to_stop(&host, PUBLISH);
+
+        // The verdict `differs` usually prints commands that stop the node.
+        host.unpack("behind", "other");
+        host.run("create --db other --epoch 6 --framing sealed -o wrong.bin")
+            .exits(0);
+        fs::rename(host.path("wrong.bin"), host.path(SNAPSHOT)).expect("moved");
+        assert_no_advice_to_stop(&host, STATUS);
+    }
+}
