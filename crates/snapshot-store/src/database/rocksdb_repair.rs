@@ -108,6 +108,11 @@ fn logs_not_moved_back(path: &Path, manifest: &Manifest) -> io::Result<Vec<PathB
         return Ok(Vec::new());
     }
 
+    // A restore that followed RocksDB's repair leaves that manifest too, but has accepted the WAL.
+    if manifest.has_accepted_logs() || rocksdb_logs::require_logs(path, manifest).is_ok() {
+        return Ok(Vec::new());
+    }
+
     let mut logs = Vec::new();
     for log in logs_in(&path.join(LOST_DIR))? {
         let name = log.file_name().unwrap_or_default();
@@ -154,11 +159,14 @@ fn is_from_repair(path: &Path, manifest: &Manifest) -> io::Result<bool> {
     }
 
     // The original manifest is in `lost`, or an undo has moved it back without changing `CURRENT`.
-    // A killed restore also leaves a second manifest, and so does a killed start on an empty
-    // database, which has only the default column family.
-    let is_of_node = |original: Manifest| original.families.len() > 1;
-    if !exists(&path.join(WORKING_DIR))? && original_manifest(path)?.is_some_and(is_of_node) {
-        return Ok(true);
+    // A killed restore also leaves a second manifest.
+    let is_killed_restore = exists(&path.join(WORKING_DIR))?;
+    if !is_killed_restore && let Some(original) = original_manifest(path)? {
+        // So does a killed start on a database that has only the default column family.
+        let is_killed_start = original.families.len() == 1;
+        if !is_killed_start {
+            return Ok(true);
+        }
     }
 
     // The log numbers are also 0 if a node began to create a database among the files of a killed

@@ -152,6 +152,25 @@ fn rocksdb_repair_is_recognized_in_a_database_that_bootstrap_has_created() {
 }
 
 #[test]
+fn rocksdb_repair_that_has_dropped_nothing_is_not_suspected_after_our_repair() {
+    let host = stopped_node(SliverIn::Wal);
+    let db = host.open("db");
+    for name in Db::list_cf(&Options::default(), host.path("db")).expect("listed") {
+        let family = db.cf_handle(&name).expect("a column family");
+        db.delete_cf(family, [0xfe; 32]).expect("written");
+        db.flush_cf(family).expect("flushed");
+    }
+    db.put("in the log", "value").expect("written");
+    drop(db);
+    run_rocksdb_repair(&host);
+
+    host.run(COMMANDS[4]).exits(0);
+    for line in &COMMANDS[..4] {
+        host.run(line).exits(0);
+    }
+}
+
+#[test]
 fn rocksdb_repair_is_recognized_without_the_directory_named_lost() {
     let host = stopped_node(SliverIn::BlobFile);
     run_rocksdb_repair(&host);
