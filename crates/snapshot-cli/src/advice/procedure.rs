@@ -14,12 +14,11 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use snapshot_file::filesystem::is_same_file;
-use snapshot_file::lock::{self, LockState};
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
 
 use crate::advice::command_line::{as_owner_of, quoted_command};
 use crate::advice::hint::quoted_path;
-use crate::advice::running_node::may_be_running;
+use crate::advice::running_node::{is_in_use, may_be_running};
 use crate::advice::storage_dir::{Contents, may_have_manifest};
 use crate::advice::verbatim::suggested;
 
@@ -127,7 +126,7 @@ impl<'a> Procedure<'a> {
             if_stopped,
             Self::KeepOtherFiles(_) | Self::Create | Self::Discard
         );
-        if is_beyond_repair && may_be_running(db) {
+        if (is_beyond_repair || !may_have_manifest(db)) && may_be_running(db) {
             return Self::KeepRunning;
         }
         if_stopped
@@ -160,8 +159,7 @@ impl<'a> Procedure<'a> {
             return self;
         }
 
-        let is_locked = matches!(lock::holder(db), Ok(LockState::Held { .. }));
-        if is_locked || may_be_running(db) {
+        if is_in_use(db) {
             return Self::AfterSavingWrites(Box::new(self));
         }
         Self::WithDamagedLog(Box::new(self))
@@ -246,8 +244,9 @@ impl<'a> Procedure<'a> {
                 name_families(families)
             ),
             Self::KeepRunning => "if the node is serving requests, keep the node running, because \
-                 it may have the only copy of a missing or damaged file open; keep all files, and \
-                 ask the Walrus team (docs/recovery.md, \"Damage outside the tables\")"
+                 it may have the only copy of a missing or damaged file open; in any case, keep all \
+                 files, and ask the Walrus team (docs/recovery.md, \"Damage outside the \
+                 tables\")"
                 .to_owned(),
             Self::Create => format!("check storage_path, or recover the node {SEE_LOST_DATABASE}"),
             Self::Discard => format!(

@@ -23,3 +23,10 @@ pub(crate) fn may_be_running(db: &Path) -> bool {
     let is_visible = pid.is_some_and(|pid| fs::read_link(format!("/proc/{pid}/cwd")).is_ok());
     !is_visible
 }
+
+/// Whether any process uses the database in `db`. Advice for that case must have a condition,
+/// because the process may be no running node.
+pub(crate) fn is_in_use(db: &Path) -> bool {
+    let is_locked = matches!(lock::holder(db), Ok(LockState::Held { .. }));
+    is_locked || os::database_writer(db).is_some()
+}

@@ -21,7 +21,7 @@ use super::lost_writes::{has_damaged_log, lacks_earlier_write};
 use crate::advice::command_line::{self, DATABASE_FLAGS, quoted_command};
 use crate::advice::hint::Advice;
 use crate::advice::procedure::{DO_NOT_START, Evidence, Procedure, SEE_REPAIR};
-use crate::advice::running_node::may_be_running;
+use crate::advice::running_node::{is_in_use, may_be_running};
 use crate::advice::storage_dir::may_have_manifest;
 
 /// Follows the suggestion of `--wal-recovery tolerate-torn-tail`.
@@ -88,21 +88,21 @@ fn procedure_for_reader(diagnosis: &Diagnosis, is_log_damaged: bool) -> String {
     procedure.unless_copy(Some(db))
 }
 
-/// Whether `error` shows that a node is running with the damage that [`must_keep_running`] names.
+/// Applies [`must_keep_running`] to the database that `error` is about.
 pub(super) fn forbids_stop(error: &OpenError) -> bool {
     Diagnosis::of(error).is_some_and(|diagnosis| must_keep_running(&diagnosis))
 }
 
-/// Whether a node is running although its manifest, or a file outside the tables, is missing or
+/// Whether a node may be running although its manifest, or a file outside the tables, is missing or
 /// damaged. No repair replaces such a file, and the node may have the only copy open.
-fn must_keep_running(diagnosis: &Diagnosis) -> bool {
+pub(crate) fn must_keep_running(diagnosis: &Diagnosis) -> bool {
     let db = &diagnosis.db;
     let is_irreplaceable = match diagnosis.remedy {
         Remedy::KeepOtherFiles | Remedy::NewDatabase => true,
         Remedy::RewriteCurrent => !may_have_manifest(db) || lacks_named_manifest(db),
         Remedy::ReplaceTables | Remedy::CutWal => false,
     };
-    is_irreplaceable && may_be_running(db)
+    is_irreplaceable && is_in_use(db)
 }
 
 /// Whether `CURRENT` is intact, but the manifest that it names is missing.
@@ -339,13 +339,17 @@ fn advice_on_torn_tail(error: &OpenError) -> Option<&'static str> {
 
 /// The advice to look for a missing log before anything else. RocksDB would open the database
 /// without that log, and the log's writes would then be lost permanently.
-const fn advice_on_missing_log(error: &OpenError) -> Option<&'static str> {
-    if let OpenError::Log(WalError::NoLog { .. } | WalError::MissingLog { .. }) = error {
-        return Some(
-            "first look for the log in a `wal_dir` or a backup, because it has the last writes",
-        );
+fn advice_on_missing_log(error: &OpenError) -> Option<&'static str> {
+    let db = match error {
+        OpenError::Log(WalError::NoLog { dir, .. }) => dir,
+        OpenError::Log(WalError::MissingLog { path, .. }) => parent(path),
+        _ => return None,
+    };
+    // Only a flush saves the writes of a running node.
+    if may_be_running(db) {
+        return None;
     }
-    None
+    Some("first look for the log in a `wal_dir` or a backup, because it has the last writes")
 }
 
 /// Suggests a repair if `error`, or one of its sources, is a corrupt block or row. A repair can fix

@@ -50,7 +50,7 @@ impl CliError {
     /// Whether this error shows that the running node may have the only copy of a file open.
     pub(crate) fn forbids_stop(&self) -> bool {
         match self.cause::<ReplacedFile>() {
-            Some(replaced) => replaced.log.is_none(),
+            Some(replaced) => replaced.forbids_stop,
             None => self.cause().is_some_and(forbids_stop),
         }
     }

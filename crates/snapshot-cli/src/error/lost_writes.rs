@@ -15,8 +15,10 @@ use snapshot_store::{OpenError, ScanError};
 #[derive(Debug)]
 pub(crate) struct ReplacedFile {
     pub(crate) path: PathBuf,
-    /// The number of the log; `None` for a manifest.
+    /// The number of the newest log that was replaced. `None` if only the manifest was.
     pub(crate) log: Option<u64>,
+    /// Whether the node may have the only copy of its manifest, or of a file outside the tables.
+    pub(crate) forbids_stop: bool,
 }
 
 impl Display for ReplacedFile {

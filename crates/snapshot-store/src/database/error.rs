@@ -68,8 +68,8 @@ pub enum OpenError {
     )]
     BackupRepository { path: PathBuf },
     #[error(
-        "{path} is in use{}: stop the node, or use a checkpoint; do not delete the file LOCK, \
-         which protects the database",
+        "{path} is in use{}: stop the node, unless `status` says to keep it running, or use a \
+         checkpoint; do not delete the file LOCK, which protects the database",
         by_process(*pid)
     )]
     InUse { path: PathBuf, pid: Option<u32> },

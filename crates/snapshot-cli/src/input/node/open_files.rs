@@ -12,11 +12,13 @@ use std::path::{Path, PathBuf};
 
 use snapshot_file::filesystem::is_same_file;
 use snapshot_file::os;
+use snapshot_store::restore::Diagnosis;
 
 use crate::advice::command_line::{as_owner_of, quoted_command};
 use crate::advice::hint::quoted_path;
 use crate::advice::procedure::Procedure;
-use crate::error::{CliError, FailureKind, ReplacedFile, Result};
+use crate::advice::storage_dir::names_in;
+use crate::error::{CliError, FailureKind, ReplacedFile, Result, must_keep_running};
 
 /// Fails if the node of `db` writes to a log or manifest that is not in `db`. Finds nothing if this
 /// user may not list the node's open files.
@@ -24,20 +26,22 @@ pub(super) fn require_in_directory(db: &Path) -> Result<()> {
     let Some(pid) = os::database_writer(db) else {
         return Ok(());
     };
-    let mut files = OpenFile::all_of(pid);
+    let files = OpenFile::all_of(pid);
 
-    // RocksDB keeps its directory open. The node's path to it differs from `db` in a container, and
-    // tells its files from the files of the node's other databases.
+    // RocksDB keeps its directory open. Use the node's own path to it, which differs from `db` in a
+    // container.
     let open_dir = files.iter().find(|file| is_same_file(&file.link, db));
-    let has_directory_open = open_dir.is_some();
     let node_dir = match open_dir {
         Some(dir) => dir.path.clone(),
         None => db.canonicalize().unwrap_or_default(),
     };
-    files.retain(|file| file.path.parent() == Some(&node_dir));
+    let is_in_node_dir = |file: &OpenFile| file.path.parent() == Some(&node_dir);
 
-    // A deleted directory is handled below, because the node then has the only copy of its files.
-    if !has_directory_open && !files.iter().any(OpenFile::is_deleted_manifest) {
+    // A deleted directory is reported as a deleted manifest: the node has the only copy.
+    let is_deleted = files
+        .iter()
+        .any(|file| is_in_node_dir(file) && file.is_deleted_manifest());
+    if open_dir.is_none() && !is_deleted {
         // The list of files proves nothing if the node has stopped meanwhile.
         if os::database_writer(db) != Some(pid) {
             return Ok(());
@@ -45,18 +49,41 @@ pub(super) fn require_in_directory(db: &Path) -> Result<()> {
         return Err(other_directory(db, pid));
     }
 
-    // The manifest is reported first, because its loss is worse. Otherwise the newest log is.
-    let replaced = files
-        .iter()
-        .filter_map(|file| file.compare_with_name_in(db));
-    let Some(replaced) = replaced.max_by_key(|file| file.log.unwrap_or(u64::MAX)) else {
+    let mut replaced_manifest = None;
+    let mut newest_replaced_log = None;
+    for file in &files {
+        let Some(name) = OriginalName::of(file.name()) else {
+            continue;
+        };
+        let is_of_db = is_in_node_dir(file) || file.was_moved_from(db, name, &files);
+        if !is_of_db || !file.differs_from(&name.path_in(db)) {
+            continue;
+        }
+        match name {
+            OriginalName::Manifest(_) => replaced_manifest = Some(name),
+            OriginalName::Log(log) if is_flushed(db, log) => {}
+            OriginalName::Log(log) => newest_replaced_log = newest_replaced_log.max(Some(log)),
+        }
+    }
+
+    let Some(name) = replaced_manifest.or(newest_replaced_log.map(OriginalName::Log)) else {
         return Ok(());
     };
-    let procedure = match replaced.log {
-        Some(_) => Procedure::for_damaged_log(db),
-        None => Procedure::KeepRunning,
+    let replaced = ReplacedFile {
+        path: name.path_in(db),
+        log: newest_replaced_log,
+        forbids_stop: replaced_manifest.is_some() || must_keep_running(&Diagnosis::of_wal(db)),
+    };
+    let procedure = if replaced.forbids_stop {
+        Procedure::KeepRunning
+    } else {
+        Procedure::for_damaged_log(db)
     };
     Err(CliError::new(FailureKind::Database, replaced).advise(procedure.to_string()))
+}
+
+fn is_flushed(db: &Path, log: u64) -> bool {
+    rocksdb_logs::read_manifest(db).is_ok_and(|manifest| manifest.first_log() > log)
 }
 
 /// The error for the node `pid`, whose database is intact, but is no longer at the path `db`.
@@ -112,30 +139,36 @@ impl OpenFile {
         self.name().starts_with("MANIFEST-") && self.name().ends_with(" (deleted)")
     }
 
-    /// If the node writes to this file as its log or manifest, compares it with the file in `db`
-    /// that has its original name. Returns the difference, if the node still needs that file.
-    fn compare_with_name_in(&self, db: &Path) -> Option<ReplacedFile> {
-        let (name, log) = original_name(self.name())?;
-        let path = db.join(name);
-        let named = match fs::metadata(&path) {
+    /// Whether this file, which is in another directory, is the node's present log or manifest of
+    /// `db`. `files` are all open files of the node.
+    ///
+    /// The node's other databases, and its checkpoints and backups, have files of the same names.
+    /// But while the node writes those, it also has the file in `db` open.
+    fn was_moved_from(&self, db: &Path, name: OriginalName, files: &[Self]) -> bool {
+        let named = name.path_in(db);
+        let is_in_other_database = files
+            .iter()
+            .any(|dir| self.path.parent() == Some(&dir.path));
+        if is_in_other_database || files.iter().any(|file| is_same_file(&file.link, &named)) {
+            return false;
+        }
+        name.is_newest_in(db)
+    }
+
+    /// Whether the node writes to this file, and `named` is missing or is another file.
+    fn differs_from(&self, named: &Path) -> bool {
+        let named = match fs::metadata(named) {
             Ok(named) => Some(named),
             Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(_) => return None,
+            Err(_) => return false,
         };
 
         // RocksDB closes a file before it deletes or archives it. So the open file is examined
         // last: if it is still open, RocksDB has not removed the name.
-        let open = self.metadata_if_open_for_writing()?;
-        if named.is_some_and(|named| named.dev() == open.dev() && named.ino() == open.ino()) {
-            return None;
-        }
-
-        if let Some(log) = log
-            && rocksdb_logs::read_manifest(db).is_ok_and(|manifest| manifest.first_log() > log)
-        {
-            return None;
-        }
-        Some(ReplacedFile { path, log })
+        let Some(open) = self.metadata_if_open_for_writing() else {
+            return false;
+        };
+        named.is_none_or(|named| named.dev() != open.dev() || named.ino() != open.ino())
     }
 
     fn metadata_if_open_for_writing(&self) -> Option<Metadata> {
@@ -150,15 +183,41 @@ impl OpenFile {
     }
 }
 
-/// The name that RocksDB gave to the log or manifest `name`, which may since have got a suffix,
-/// such as `.1` or ` (deleted)`. Also returns the number of a log.
-fn original_name(name: &str) -> Option<(String, Option<u64>)> {
-    if let Some(rest) = name.strip_prefix("MANIFEST-") {
-        let digits = rest.split(|char: char| !char.is_ascii_digit()).next()?;
-        return Some((format!("MANIFEST-{digits}"), None));
+/// The name that RocksDB gave to a file, with its file number.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OriginalName {
+    Log(u64),
+    Manifest(u64),
+}
+
+impl OriginalName {
+    /// Parses `name`, which may since have got a suffix, such as `.1` or ` (deleted)`.
+    fn of(name: &str) -> Option<Self> {
+        if let Some(rest) = name.strip_prefix("MANIFEST-") {
+            let digits = rest.split(|char: char| !char.is_ascii_digit()).next()?;
+            return digits.parse().ok().map(Self::Manifest);
+        }
+        let (digits, _suffix) = name.split_once(".log")?;
+        digits.parse().ok().map(Self::Log)
     }
 
-    let (digits, _suffix) = name.split_once(".log")?;
-    let number = digits.parse().ok()?;
-    Some((format!("{digits}.log"), Some(number)))
+    fn path_in(self, db: &Path) -> PathBuf {
+        match self {
+            Self::Log(number) => db.join(format!("{number:06}.log")),
+            Self::Manifest(number) => db.join(format!("MANIFEST-{number:06}")),
+        }
+    }
+
+    /// Whether `db` has a file of this name, and no file of the same kind with a higher number.
+    fn is_newest_in(self, db: &Path) -> bool {
+        let names = names_in(db).unwrap_or_default();
+        let mut others = names.iter().filter_map(|name| Self::of(name));
+        let has_newer = others.any(|other| match (self, other) {
+            (Self::Log(own), Self::Log(other)) | (Self::Manifest(own), Self::Manifest(other)) => {
+                other > own
+            }
+            _ => false,
+        });
+        self.path_in(db).exists() && !has_newer
+    }
 }

@@ -145,6 +145,12 @@ impl Diagnosis {
         Some(diagnosis)
     }
 
+    /// Diagnoses the database in `db`, whose WAL the caller knows to be damaged.
+    #[must_use]
+    pub fn of_wal(db: &Path) -> Self {
+        Self::of_files(db, Remedy::CutWal)
+    }
+
     /// The damaged column families that a repair does not replace.
     pub fn unrepairable_families(&self) -> impl Iterator<Item = &str> {
         let names = self.families.iter().map(String::as_str);

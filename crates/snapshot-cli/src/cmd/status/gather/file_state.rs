@@ -2,7 +2,8 @@
 //!
 //! `seen_damage` saves this state when it sees a damaged log, and compares later states with it.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -25,11 +26,15 @@ pub(super) struct FileState {
     logs: Option<usize>,
     /// The total size of the manifests, which changes with each flush and each compaction.
     manifest_bytes: Option<u64>,
+    /// The first line of RocksDB's `LOG`, which has the time of the last start. Unlike `current`,
+    /// it differs between two copies that were each started once.
+    #[serde(default)]
+    start: Option<String>,
 
     /// The oldest log that RocksDB still needs. It is not saved.
     #[serde(skip)]
     first_log: u64,
-    /// The newest log, or a slightly higher number. It is not saved.
+    /// An upper bound for the newest log that the manifest knows. It is not saved.
     #[serde(skip)]
     pub(super) last_log: u64,
 }
@@ -48,6 +53,7 @@ impl FileState {
             log_bytes: log_sizes.as_ref().map(|sizes| sizes.iter().sum()),
             logs: log_sizes.as_ref().map(Vec::len),
             manifest_bytes: manifest_sizes.map(|sizes| sizes.iter().sum()),
+            start: first_line_of(&db.join("LOG")),
             first_log: manifest.first_log,
             last_log: manifest.last_log,
         })
@@ -78,20 +84,25 @@ impl FileState {
         name.strip_prefix("MANIFEST-")?.parse().ok()
     }
 
-    pub(super) fn has_started_before(&self, later: &Self) -> bool {
+    pub(super) fn has_started_by(&self, later: &Self) -> bool {
         self.current != later.current
     }
 
+    /// Whether both states are known to be from the same run of the node.
+    pub(super) fn has_run_of(&self, later: &Self) -> bool {
+        self.start.is_some() && self.start == later.start
+    }
+
     /// Whether the process that was running in this state no longer needs `log` in the `later` one.
-    pub(super) fn has_flushed_before(&self, later: &Self, log: u64) -> bool {
-        !self.has_started_before(later) && later.first_log > log
+    pub(super) fn has_flushed_by(&self, later: &Self, log: u64) -> bool {
+        !self.has_started_by(later) && later.first_log > log
     }
 
     /// Names a change to the logs, between this state and the `later` one, that hides damage. The
     /// node must not have started in between.
     pub(super) fn hiding_change(&self, later: &Self) -> Option<&'static str> {
-        // The node may have been running if an earlier release has saved this state. RocksDB itself
-        // deletes a log only after it has recorded a flush in the manifest.
+        // A record of an earlier release does not say whether the node was running, so a changed
+        // manifest may be a flush, after which RocksDB itself deletes logs.
         let may_have_flushed = self.manifest_bytes != later.manifest_bytes;
         if may_have_flushed {
             return None;
@@ -107,6 +118,13 @@ impl FileState {
         }
         None
     }
+}
+
+fn first_line_of(path: &Path) -> Option<String> {
+    const MAX_BYTES: u64 = 256;
+
+    let start = File::open(path).ok()?.take(MAX_BYTES);
+    BufReader::new(start).lines().next()?.ok()
 }
 
 /// The sizes of the files in `db` whose names are `wanted`.

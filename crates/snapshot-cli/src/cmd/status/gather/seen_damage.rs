@@ -70,7 +70,7 @@ impl Record {
 
     fn is_flushed_in(&self, now: &FileState) -> bool {
         self.log_to_flush
-            .is_some_and(|log| self.files.has_flushed_before(now, log))
+            .is_some_and(|log| self.files.has_flushed_by(now, log))
     }
 }
 
@@ -149,9 +149,9 @@ impl SeenDamage {
         let problem = dir.why_unusable::<Option<Record>>(FILE, &node.key);
         if let Some(problem) = &problem {
             out.warn_once(format!(
-                "cannot read {}: {problem}; an earlier run has recorded a damaged log there, so \
-                 unless you know that no write was lost, repair the database {SEE_REPAIR}; then \
-                 delete the file",
+                "cannot read {}: {problem}; an earlier run may have recorded a damaged log there, \
+                 so unless you know that no write was lost, repair the database {SEE_REPAIR}; \
+                 then delete the file",
                 Escaped(dir.path.join(FILE).display())
             ));
         }
@@ -166,7 +166,8 @@ impl SeenDamage {
         if let Some(now) = &after_reading {
             damage = saved
                 .clone()
-                .and_then(|own| continue_in(own, now, &node.db));
+                .map(|own| with_later_identity(own, now, &node.db))
+                .filter(|own| own.applies_to(now));
             if damage.is_none() {
                 damage = find_at_other_path(&dir, now, is_cleared);
                 has_moved = damage.is_some();
@@ -189,9 +190,13 @@ impl SeenDamage {
             return None;
         }
 
-        let has_started = damage.files.has_started_before(now);
-        let is_log_needed = !has_started && damage.log_to_flush.is_some();
-        let change = if has_started {
+        let has_started = damage.files.has_started_by(now);
+        let is_same_run = damage.is_for(now) || damage.files.has_run_of(now);
+        let is_log_needed = !has_started && is_same_run && damage.log_to_flush.is_some();
+        let change = if has_started && damage.later_identity.is_some() {
+            // That repair changes `CURRENT` too.
+            "ldb repair has run"
+        } else if has_started {
             "the node has started"
         } else if is_log_needed {
             "the node has not flushed that log"
@@ -223,7 +228,7 @@ impl SeenDamage {
         self.dir.save(FILE, &node.key, &record, out)
     }
 
-    /// Whether the recorded damage has lost no write. A flush counts at once, even if the reading
+    /// Whether the alarm can end, because no write was lost. A flush counts even if the reading
     /// has failed: after the next start, nothing shows that the flush came first.
     fn has_ended(&self, node: &Node) -> bool {
         let is_wal_intact = matches!(node.database, Reading::Readable(_));
@@ -258,18 +263,19 @@ impl SeenDamage {
     }
 }
 
-/// Returns the node's `own` record if it applies to the database `now`, which is in `db`.
-fn continue_in(mut own: Record, now: &FileState, db: &Path) -> Option<Record> {
-    // `ldb repair` writes a new identity, which its undo keeps. A restored backup may have none.
+/// Adds to the node's `own` record the identity of `now`, the database in `db`, if `ldb repair` has
+/// written that identity. An undo of that repair keeps it.
+fn with_later_identity(mut own: Record, now: &FileState, db: &Path) -> Record {
+    // A restored backup may have no identity.
     let has_new_identity = now.identity.is_some() && !own.files.has_origin_of(now);
     if has_new_identity && has_had_rocksdb_repair(db) {
         own.later_identity.clone_from(&now.identity);
     }
-    own.applies_to(now).then_some(own)
+    own
 }
 
-/// Whether `ldb repair` has run on the database in `db`. It moves files to the directory `lost`,
-/// after it has locked `LOCK`. If `LOCK` is newer, `lost` is left over from an earlier database.
+/// Whether `ldb repair` has run on the database in `db`, and has moved files to `lost`. `LOCK` keeps
+/// the time of the database's creation, so an older `lost` belongs to an earlier database.
 fn has_had_rocksdb_repair(db: &Path) -> bool {
     let modified = |name: &str| fs::metadata(db.join(name)).ok()?.modified().ok();
     let Some(lost) = modified("lost") else {

@@ -19,7 +19,7 @@ pub(crate) struct ManifestFacts {
     pub(crate) tables_id: u32,
     /// The oldest log that RocksDB still needs.
     pub(crate) first_log: u64,
-    /// No log that the manifest refers to has a higher number.
+    /// An upper bound for the newest log that the manifest knows.
     pub(crate) last_log: u64,
 }
 
@@ -41,7 +41,7 @@ mod with_rocksdb {
             number: manifest.number,
             tables_id: *tables_id,
             first_log: manifest.first_log(),
-            // RocksDB numbers the first log of a run just before the manifest.
+            // The manifest's own number counts, because a start creates its log just before it.
             last_log: manifest.max_log_number().max(manifest.number),
         })
     }

@@ -268,7 +268,7 @@ fn overriding_procedure<'a>(check: &Check<'_>, explanation: &Explanation) -> Opt
     if check.node.database.forbids_stop() {
         return Some(Procedure::KeepRunning);
     }
-    // They would also start it, even if the repair has failed.
+    // The commands would start the node even after a failed repair.
     if check.has_damaged_log() {
         return Some(Procedure::for_damaged_log(&check.node.db));
     }

@@ -120,6 +120,44 @@ fn alarm_waits_for_the_flush_of_a_second_damaged_log() {
 }
 
 #[test]
+fn alarm_of_a_running_node_follows_a_later_copy_but_not_an_earlier_backup() {
+    let host = stopped_node();
+    let identity = fs::metadata(host.path("db/IDENTITY")).expect("a file");
+    if identity.created().is_err() {
+        return test_support::skip("this file system records no creation times");
+    }
+    let save_as = |name: &str| {
+        fs::remove_dir_all(host.path("db/blob_info_snapshots")).expect("removed");
+        host.copy_database("db", name);
+        host.copy_snapshot_to(SNAPSHOT);
+    };
+    let put_in_place = |name: &str| {
+        fs::remove_dir_all(host.path("db")).expect("removed");
+        host.copy_database(name, "db");
+        host.copy_snapshot_to(SNAPSHOT);
+    };
+
+    save_as("backup");
+    let node = start_and_write(&host);
+    let log = newest_log(&host);
+    let copy = fs::read(&log).expect("a log");
+    delete_log(&host);
+    host.run(STATUS).exits(3);
+    fs::write(log, copy).expect("written");
+    drop(node);
+
+    save_as("copy");
+    put_in_place("copy");
+    let stderr = host.run(STATUS).exits(0).stderr;
+    assert!(stderr.contains(NOT_FLUSHED), "{stderr}");
+
+    // This start gives the backup the manifest number that the damaged database had.
+    put_in_place("backup");
+    drop(start_and_write(&host));
+    assert_quiet_success(&host, STATUS);
+}
+
+#[test]
 fn alarm_does_not_take_a_start_for_a_flush() {
     let host = stopped_node();
     let node = start_and_write(&host);
@@ -177,9 +215,9 @@ fn alarm_outlasts_ldb_repair_and_its_undo() {
         fs::rename(lost, host.path("db").join(name)).expect("moved");
     }
     fs::write(host.path("db/CURRENT"), current).expect("written");
-    host.run(STATUS).refused(3, &["has started since"]);
+    host.run(STATUS).refused(3, &["ldb repair has run since"]);
     fs::remove_dir(host.path("db/lost")).expect("removed");
-    host.run(STATUS).refused(3, &["has started since"]);
+    host.run(STATUS).refused(3, &["ldb repair has run since"]);
 
     host.run(REPAIR).exits(0);
     assert_eq!(lost_writes_metric(&host).as_deref(), Some("0"));

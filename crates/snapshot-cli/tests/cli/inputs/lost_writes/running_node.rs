@@ -20,10 +20,17 @@ fn manifest(host: &Host) -> PathBuf {
 }
 
 /// Renames `file` as a log rotation does, and puts a complete copy in its place.
-fn rotate(file: &Path) {
+fn rotate(_: &Host, file: &Path) {
     let renamed = format!("{}.1", file.display());
     fs::rename(file, &renamed).expect("moved");
     fs::copy(renamed, file).expect("copied");
+}
+
+/// Moves `file` to another directory, and puts a complete copy in its place.
+fn move_away(host: &Host, file: &Path) {
+    let moved = host.path("store").join(file.file_name().expect("a name"));
+    fs::rename(file, &moved).expect("moved");
+    fs::copy(moved, file).expect("copied");
 }
 
 /// Deletes the files in the database whose names are `wanted`.
@@ -36,13 +43,11 @@ fn delete(host: &Host, wanted: impl Fn(&str) -> bool) {
     }
 }
 
-/// Gives a table, and a column family outside the tables, an SST file each.
-fn flush_files(node: &Db) {
-    for name in ["metadata", super::AGGREGATE] {
-        let family = node.cf_handle(name).expect("a column family");
-        node.delete_cf(family, [1; 32]).expect("written");
-        node.flush_cf(family).expect("flushed");
-    }
+/// Gives the column family `name` a new SST file.
+fn flush_file_of(node: &Db, name: &str) {
+    let family = node.cf_handle(name).expect("a column family");
+    node.delete_cf(family, [1; 32]).expect("written");
+    node.flush_cf(family).expect("flushed");
 }
 
 #[track_caller]
@@ -57,23 +62,52 @@ fn assert_no_advice_to_stop(host: &Host, line: &str) {
 }
 
 #[test]
-fn status_reports_a_rotated_log_until_the_node_has_flushed() {
-    let host = stopped_node();
-    let node = start_and_write(&host);
-    rotate(&newest_log(&host));
-    host.run(STATUS).refused(3, &[REPLACED, KEEP_RUNNING]);
-    assert_eq!(lost_writes_metric(&host).as_deref(), Some("1"));
+fn status_reports_a_replaced_log_until_the_node_has_flushed() {
+    for replace in [rotate, move_away] {
+        let host = stopped_node();
+        let node = start_and_write(&host);
+        replace(&host, &newest_log(&host));
+        host.run(STATUS).refused(3, &[REPLACED, "until a flush"]);
+        assert_eq!(lost_writes_metric(&host).as_deref(), Some("1"));
 
-    node.flush().expect("flushed");
-    assert_quiet_success(&host, STATUS);
+        node.flush().expect("flushed");
+        assert_quiet_success(&host, STATUS);
+    }
 }
 
 #[test]
 fn status_reports_a_manifest_that_was_replaced_with_a_copy() {
+    for replace in [rotate, move_away] {
+        let host = stopped_node();
+        let _node = start_and_write(&host);
+        replace(&host, &manifest(&host));
+        host.run(STATUS).refused(3, &[REPLACED]);
+        assert_no_advice_to_stop(&host, STATUS);
+    }
+}
+
+#[test]
+fn status_remembers_a_replaced_log_although_the_manifest_was_replaced_too() {
     let host = stopped_node();
-    let _node = start_and_write(&host);
-    rotate(&manifest(&host));
-    host.run(STATUS).refused(3, &[REPLACED]);
+    let node = start_and_write(&host);
+    move_away(&host, &manifest(&host));
+    move_away(&host, &newest_log(&host));
+    assert_no_advice_to_stop(&host, STATUS);
+
+    drop(node);
+    host.run(STATUS).refused(3, &["may have lost writes"]);
+}
+
+#[test]
+fn status_does_not_stop_a_node_that_has_lost_a_log_and_a_file_outside_the_tables() {
+    let host = stopped_node();
+    let node = start_and_write(&host);
+    let earlier_files = names(&host.path("db"));
+    flush_file_of(&node, "metadata");
+    delete(&host, |name| {
+        let is_new = !earlier_files.iter().any(|earlier| earlier == name);
+        is_new && (name.ends_with(".sst") || name.ends_with(".log"))
+    });
     assert_no_advice_to_stop(&host, STATUS);
 }
 
@@ -104,12 +138,19 @@ fn status_accepts_the_other_databases_of_a_node_and_readers_of_its_files() {
     let backup = format!("{}.backup", newest_log(&host).display());
     fs::copy(newest_log(&host), &backup).expect("copied");
     let _reader = fs::File::open(backup).expect("opened");
+
+    // The node is copying these files into a checkpoint.
+    let _copies = [newest_log(&host), manifest(&host)].map(|file| {
+        let copy = host.path("store").join(file.file_name().expect("a name"));
+        fs::File::create(copy).expect("created")
+    });
     assert_quiet_success(&host, STATUS);
 }
 
 #[test]
 fn commands_do_not_stop_a_node_that_may_have_the_only_copy_of_a_file() {
-    let losses: [fn(&Host); 4] = [
+    let losses: [fn(&Host); 5] = [
+        |host| fs::rename(manifest(host), host.path("saved")).expect("moved"),
         |host| delete(host, |name| name.starts_with("MANIFEST-")),
         |host| fs::write(manifest(host), [7; 100]).expect("written"),
         |host| delete(host, |name| name.ends_with(".sst")),
@@ -118,7 +159,8 @@ fn commands_do_not_stop_a_node_that_may_have_the_only_copy_of_a_file() {
     for lose in losses {
         let host = stopped_node();
         let node = start_and_write(&host);
-        flush_files(&node);
+        flush_file_of(&node, "metadata");
+        flush_file_of(&node, super::AGGREGATE);
         lose(&host);
         assert_no_advice_to_stop(&host, STATUS);
         assert_no_advice_to_stop(&host, PUBLISH);
