@@ -29,12 +29,16 @@ pub(crate) const SEE_REPAIR: &str = "(docs/recovery.md, \"Repair a database\")";
 pub(crate) const DO_NOT_START: &str =
     "do not start the node before the repair, because a start hides that writes were lost";
 
-/// The first step for such a database if it is locked. RocksDB does not flush at a stop, so stopping
-/// a node would turn the damage into a loss. But the lock may also belong to a repair, or to a start
-/// that keeps failing, so the step has a condition.
+/// The first step for such a database if it is in use. RocksDB does not flush at a stop, so
+/// stopping a node would turn the damage into a loss. But the lock may also belong to a repair, or
+/// to a start that keeps failing, so the step has a condition.
 const SAVE_WRITES: &str = "if the node is serving requests, it still has those writes in memory, \
     so keep the node running until a flush has saved them, and run `status` before the stop to \
     confirm that (docs/recovery.md, \"Save the writes of a running node\")";
+
+const KEEP_ONLY_COPY: &str = "if the node is serving requests, keep the node running, because it \
+    may have the only copy of a missing or damaged file open; in any case, keep all files, and ask \
+    the Walrus team (docs/recovery.md, \"Damage outside the tables\")";
 
 /// The node that the running command works on. This is a global because most advice is chosen in
 /// conversions of errors, which cannot see the command's options.
@@ -69,7 +73,7 @@ pub(crate) fn bootstrap_with(options: &str) -> String {
 }
 
 /// Like [`bootstrap_with`], for advice that may know which database `db` it is about.
-fn bootstrap_for(db: Option<&Path>, options: &str) -> String {
+pub(crate) fn bootstrap_for(db: Option<&Path>, options: &str) -> String {
     let db = db.or(GIVEN_DATABASE.get().map(PathBuf::as_path));
     let bootstrap = match NODE.get() {
         Some(node) => node.bootstrap_command.clone(),
@@ -243,11 +247,7 @@ impl<'a> Procedure<'a> {
                  node's data",
                 name_families(families)
             ),
-            Self::KeepRunning => "if the node is serving requests, keep the node running, because \
-                 it may have the only copy of a missing or damaged file open; in any case, keep all \
-                 files, and ask the Walrus team (docs/recovery.md, \"Damage outside the \
-                 tables\")"
-                .to_owned(),
+            Self::KeepRunning => KEEP_ONLY_COPY.to_owned(),
             Self::Create => format!("check storage_path, or recover the node {SEE_LOST_DATABASE}"),
             Self::Discard => format!(
                 "no repair can keep this database: if there is no other copy, move its files aside \

@@ -20,7 +20,7 @@ use snapshot_store::{InvalidBlobsScanError, OpenError, ScanError};
 use super::lost_writes::{has_damaged_log, lacks_earlier_write};
 use crate::advice::command_line::{self, DATABASE_FLAGS, quoted_command};
 use crate::advice::hint::Advice;
-use crate::advice::procedure::{DO_NOT_START, Evidence, Procedure, SEE_REPAIR};
+use crate::advice::procedure::{DO_NOT_START, Evidence, Procedure, SEE_REPAIR, bootstrap_for};
 use crate::advice::running_node::{is_in_use, may_be_running};
 use crate::advice::storage_dir::may_have_manifest;
 
@@ -32,6 +32,9 @@ const LOSS_OF_WRITES: &str = "the node fetches lost slivers again, but the metad
 
 /// The advice of a command that only reads the database.
 pub(super) fn advice_for_reader(error: &OpenError) -> Advice {
+    if let Some(advice) = advice_after_undo(error) {
+        return advice.into();
+    }
     let Some(diagnosis) = Diagnosis::of(error) else {
         // No file is known to be damaged, but a row of the node's state may be corrupt.
         return error.source().map(advice_on_rows).unwrap_or_default();
@@ -44,7 +47,9 @@ pub(super) fn advice_for_reader(error: &OpenError) -> Advice {
 /// whether the node can start, which may require reading the WAL. `None` if `error` shows no
 /// damage.
 pub(crate) fn advice_for_node(error: &OpenError) -> Option<String> {
-    let diagnosis = Diagnosis::of(error)?;
+    let Some(diagnosis) = Diagnosis::of(error) else {
+        return advice_after_undo(error);
+    };
     let opens = diagnosis.opens();
     // Even an incomplete last record is no normal trace of a crash if RocksDB rejects it.
     let is_wal_rejected = diagnosis.is_wal_damaged && opens == Opens::No;
@@ -64,6 +69,16 @@ pub(crate) fn advice_for_node(error: &OpenError) -> Option<String> {
     ];
     let steps: Vec<&str> = steps.into_iter().flatten().collect();
     Some(steps.join("; "))
+}
+
+/// If `error` says to undo `ldb repair`, returns the last step. The undo brings back the damage for
+/// which the operator ran that command.
+fn advice_after_undo(error: &OpenError) -> Option<String> {
+    let OpenError::UnfinishedRepair { path, .. } = error else {
+        return None;
+    };
+    let repair = Procedure::DryRun.advice(|options| bootstrap_for(Some(path), options));
+    Some(format!("only after the undo, {repair}"))
 }
 
 /// Describes the recovery procedure that a reader suggests. Only the checks of a repair can justify

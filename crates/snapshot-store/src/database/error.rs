@@ -379,8 +379,7 @@ fn describe_rocksdb_repair(path: &Path, files: &[PathBuf]) -> String {
         format!(
             "to undo that repair, give all files in {db} back to the node's user (sudo chown -R), \
              move any files in {db}/{LOST_DIR}/ back to {db}, and write {manifest} and a newline \
-             to CURRENT; then, before any start, repair the database with `bootstrap \
-             --replace-tables --keep-old`"
+             to CURRENT; then, before any start, repair the database from a snapshot"
         )
     };
     let way_back = match rocksdb_repair::original_manifest(path) {

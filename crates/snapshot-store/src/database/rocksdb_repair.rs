@@ -20,8 +20,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use rocksdb_logs::{Family, Manifest, TableFiles, WalError};
+use snapshot_file::RestoreRecord;
 
-use super::directory::WORKING_DIR;
 use crate::files::{exists, if_exists, logs_in, newest_options_file, number, numbered_files};
 
 /// The subdirectory to which the repair moves the files that it does not use.
@@ -160,7 +160,7 @@ fn is_from_repair(path: &Path, manifest: &Manifest) -> io::Result<bool> {
 
     // The original manifest is in `lost`, or an undo has moved it back without changing `CURRENT`.
     // A killed restore also leaves a second manifest.
-    let is_killed_restore = exists(&path.join(WORKING_DIR))?;
+    let is_killed_restore = exists(&path.join(RestoreRecord::WORKING))?;
     if !is_killed_restore && let Some(original) = original_manifest(path)? {
         // So does a killed start on a database that has only the default column family.
         let is_killed_start = original.families.len() == 1;

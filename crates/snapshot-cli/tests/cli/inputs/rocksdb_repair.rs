@@ -101,7 +101,9 @@ fn rocksdb_repair_is_refused_with_a_way_back_that_keeps_the_slivers() {
         assert_all_commands_fail(&host, &[&advice]);
 
         move_back(&host, |_| true);
-        assert_all_commands_fail(&host, &[&advice, "chown", "repair the database with"]);
+        assert_all_commands_fail(&host, &[&advice, "chown", "repair the database"]);
+        let hint = host.run(CHECK_FILES).stderr;
+        assert!(hint.contains("--replace-tables"), "{hint}");
 
         fs::write(host.path("db/CURRENT"), original + "\n").expect("written");
         host.run(CHECK_FILES).exits(0);

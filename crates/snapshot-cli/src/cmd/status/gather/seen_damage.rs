@@ -274,8 +274,8 @@ fn with_later_identity(mut own: Record, now: &FileState, db: &Path) -> Record {
     own
 }
 
-/// Whether `ldb repair` has run on the database in `db`, and has moved files to `lost`. `LOCK` keeps
-/// the time of the database's creation, so an older `lost` belongs to an earlier database.
+/// Whether `ldb repair` has run on the database in `db`, and has moved files to `lost`. `LOCK`
+/// keeps the time of the database's creation, so an older `lost` belongs to an earlier database.
 fn has_had_rocksdb_repair(db: &Path) -> bool {
     let modified = |name: &str| fs::metadata(db.join(name)).ok()?.modified().ok();
     let Some(lost) = modified("lost") else {
