@@ -58,6 +58,19 @@ pub fn is_checkpoint(dir: &Path) -> bool {
     matches!(opened_for_writing(dir), None | Some("LOCK"))
 }
 
+/// Whether RocksDB's own repair (`ldb repair`) has run on the database in `dir`, and has moved
+/// files to `lost`. `LOCK` keeps the time of the database's creation, so an older `lost` belongs to
+/// an earlier database.
+#[doc(hidden)]
+#[must_use]
+pub fn has_had_repair(dir: &Path) -> bool {
+    let modified = |name: &str| fs::metadata(dir.join(name)).ok()?.modified().ok();
+    let Some(lost) = modified("lost") else {
+        return false;
+    };
+    modified("LOCK").is_none_or(|lock| lock <= lost)
+}
+
 /// Whether RocksDB's info logs show that every node which started on the database in `dir` failed
 /// or was killed before it had opened the database. Such a node creates `LOG` and `IDENTITY`, but
 /// writes no row.

@@ -82,7 +82,7 @@ pub use crate::{
     batch::Keep,
     error::DamagedPart,
     extract::Extract,
-    files::{has_only_failed_starts, reported_logs},
+    files::{has_had_repair, has_only_failed_starts, reported_logs},
     held::HeldFiles,
     later_logs::LaterLogs,
     rewrite::{accept_logs, copy_manifest_untracked, drop_tables},

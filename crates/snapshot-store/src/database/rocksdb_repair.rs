@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 
 use rocksdb_logs::{Family, Manifest, TableFiles, WalError};
 use snapshot_file::RestoreRecord;
+use snapshot_file::filesystem::parent;
 
 use crate::files::{exists, if_exists, logs_in, newest_options_file, number, numbered_files};
 
@@ -158,13 +159,15 @@ fn is_from_repair(path: &Path, manifest: &Manifest) -> io::Result<bool> {
         return Ok(false);
     }
 
-    // The original manifest is in `lost`, or an undo has moved it back without changing `CURRENT`.
-    // A killed restore also leaves a second manifest.
+    // The original manifest is in `lost`, or an undo has moved it back without changing `CURRENT`,
+    // and may have deleted `lost`. A killed restore also leaves a second manifest. But it leaves
+    // its working directory too, and a database that it was creating has no shards.
     let is_killed_restore = exists(&path.join(RestoreRecord::WORKING))?;
     if !is_killed_restore && let Some(original) = original_manifest(path)? {
-        // So does a killed start on a database that has only the default column family.
-        let is_killed_start = original.families.len() == 1;
-        if !is_killed_start {
+        let mut families = original.families.values();
+        let has_shards = families.any(|family| family.name.starts_with("shard-"));
+        let is_moved_back = has_shards && parent(&original.path) == path;
+        if is_moved_back || rocksdb_logs::has_had_repair(path) {
             return Ok(true);
         }
     }

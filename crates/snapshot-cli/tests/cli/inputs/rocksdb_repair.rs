@@ -104,6 +104,8 @@ fn rocksdb_repair_is_refused_with_a_way_back_that_keeps_the_slivers() {
         assert_all_commands_fail(&host, &[&advice, "chown", "repair the database"]);
         let hint = host.run(CHECK_FILES).stderr;
         assert!(hint.contains("--replace-tables"), "{hint}");
+        fs::remove_dir(host.path("db/lost")).expect("removed");
+        assert_all_commands_fail(&host, &[&advice]);
 
         fs::write(host.path("db/CURRENT"), original + "\n").expect("written");
         host.run(CHECK_FILES).exits(0);

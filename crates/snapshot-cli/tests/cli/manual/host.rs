@@ -19,7 +19,9 @@ use test_support::sweep;
 use super::repository;
 use crate::support::databases::{database_with_wal, make_database};
 use crate::support::stand_in::StandIn;
-use crate::support::{TempDir, cleaned, cursor, fixture, run_unjudged, search_path_with, temp_dir};
+use crate::support::{
+    TempDir, as_test_user, cleaned, cursor, fixture, run_unjudged, search_path_with, temp_dir,
+};
 
 /// The ID of Walrus's system object on Testnet.
 pub(super) const TESTNET: &str =
@@ -259,7 +261,9 @@ impl Host {
         for (url, dir) in &peers {
             output = output.replace(dir, url);
         }
-        let output = output.replace(root, "");
+        let output = output
+            .replace(root, "")
+            .replace(&as_test_user(), "sudo -u walrus blob-snapshot ");
         (outcome.code.expect("no signal"), output)
     }
 

@@ -12,7 +12,6 @@
 //! The timer shares this record with runs by hand, because the operator answers the timer's alert
 //! with such a run.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
@@ -22,6 +21,7 @@ use crate::advice::hint::quoted_path;
 use crate::advice::procedure::{Procedure, SEE_REPAIR};
 use crate::advice::running_node::may_be_running;
 use crate::cmd::status::node::Node;
+use crate::cmd::status::node::database::has_had_rocksdb_repair;
 use crate::cmd::status::node::identity::Identity;
 use crate::cmd::status::node::reading::Reading;
 use crate::cmd::status::node::state_dir::StateDir;
@@ -272,16 +272,6 @@ fn with_later_identity(mut own: Record, now: &FileState, db: &Path) -> Record {
         own.later_identity.clone_from(&now.identity);
     }
     own
-}
-
-/// Whether `ldb repair` has run on the database in `db`, and has moved files to `lost`. `LOCK`
-/// keeps the time of the database's creation, so an older `lost` belongs to an earlier database.
-fn has_had_rocksdb_repair(db: &Path) -> bool {
-    let modified = |name: &str| fs::metadata(db.join(name)).ok()?.modified().ok();
-    let Some(lost) = modified("lost") else {
-        return false;
-    };
-    modified("LOCK").is_none_or(|lock| lock <= lost)
 }
 
 /// Finds the damage that was recorded for the database `now`, or for its original, while that was

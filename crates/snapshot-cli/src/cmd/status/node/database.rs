@@ -2,15 +2,15 @@
 //! build without RocksDB learns nothing.
 
 #[cfg(feature = "database")]
-pub(crate) use self::with_rocksdb::{earlier_database, lacks_marks, read_manifest};
+pub(crate) use self::with_rocksdb::{
+    earlier_database, has_had_rocksdb_repair, lacks_marks, read_manifest,
+};
 #[cfg(not(feature = "database"))]
-pub(crate) use self::without_rocksdb::{earlier_database, lacks_marks, read_manifest};
+pub(crate) use self::without_rocksdb::{
+    earlier_database, has_had_rocksdb_repair, lacks_marks, read_manifest,
+};
 
 /// The facts in one reading of the current manifest.
-#[cfg_attr(
-    not(feature = "database"),
-    expect(dead_code, reason = "this build reads no manifest")
-)]
 pub(crate) struct ManifestFacts {
     /// The manifest's file number. RocksDB writes a new manifest at each successful start.
     pub(crate) number: u64,
@@ -28,6 +28,7 @@ mod with_rocksdb {
     use std::path::{Path, PathBuf};
 
     use node_tables::ColumnFamily;
+    pub(crate) use rocksdb_logs::has_had_repair as has_had_rocksdb_repair;
 
     use super::ManifestFacts;
     pub(crate) use crate::input::node_marks::lacks_marks;
@@ -66,6 +67,10 @@ mod without_rocksdb {
 
     pub(crate) const fn read_manifest(_: &Path) -> Option<ManifestFacts> {
         None
+    }
+
+    pub(crate) const fn has_had_rocksdb_repair(_: &Path) -> bool {
+        false
     }
 
     pub(crate) const fn earlier_database(_: &Path) -> Option<PathBuf> {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use snapshot_store::Db;
 
@@ -9,8 +10,8 @@ use super::{
     KEEP_RUNNING, PUBLISH, STATUS, assert_quiet_success, lost_writes_metric, newest_log, printed,
     start_and_write, stopped_node,
 };
-use crate::support::names;
 use crate::support::real_node::{Host, SNAPSHOT};
+use crate::support::{names, run};
 
 const REPLACED: &str = "was deleted, renamed or replaced";
 
@@ -114,11 +115,11 @@ fn status_does_not_stop_a_node_that_has_lost_a_log_and_a_file_outside_the_tables
 #[test]
 fn status_reports_a_node_that_runs_on_another_directory_but_records_no_lost_writes() {
     let host = stopped_node();
-    fs::remove_dir_all(host.path("db/blob_info_snapshots")).expect("removed");
     let node = start_and_write(&host);
     fs::rename(host.path("db"), host.path("moved")).expect("moved");
-    host.copy_database("moved", "db");
-    host.copy_snapshot_to(SNAPSHOT);
+    // This process would release the node's lock if it opened and closed `LOCK` itself.
+    let mut copy = Command::new("cp");
+    run(copy.arg("-a").args([host.path("moved"), host.path("db")])).exits(0);
     host.run(STATUS)
         .refused(3, &["does not use the database", "mounted"]);
 
