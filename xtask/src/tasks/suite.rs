@@ -16,6 +16,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::Value;
 use xshell::{Shell, cmd};
 
@@ -82,6 +83,7 @@ pub(super) fn run(
     let wrapper = sh.var_os(AS_USER).map(PathBuf::from);
     let is_ci = sh.var_os("CI").is_some();
     let failed_before = tally.failed.len();
+    raise_file_limit()?;
 
     for binary in build(sh, selection)? {
         print::note(&format!("running {}", binary.name));
@@ -110,6 +112,21 @@ pub(super) fn run(
         tally.add(run);
     }
     ensure!(tally.failed.len() == failed_before, "some tests failed");
+    Ok(())
+}
+
+/// Raises the limit on open files, which the tests inherit. A test's server keeps its port until
+/// the process ends, and one binary starts more servers than the usual limit of 1,024 allows.
+fn raise_file_limit() -> Result<()> {
+    /// macOS rejects a higher soft limit.
+    const WANTED: u64 = 10_240;
+
+    let mut limit = getrlimit(Resource::Nofile);
+    let wanted = limit.maximum.unwrap_or(WANTED).min(WANTED);
+    if limit.current.is_some_and(|current| current < wanted) {
+        limit.current = Some(wanted);
+        setrlimit(Resource::Nofile, limit).context("cannot raise the limit on open files")?;
+    }
     Ok(())
 }
 
