@@ -12,7 +12,7 @@ use rustix::process::geteuid;
 use snapshot_format::BlobId;
 
 use crate::advice::hint::{account, quoted};
-use crate::advice::launch::{self, Launch};
+use crate::advice::launch::{self, Launch, PROGRAM};
 use crate::advice::storage_dir;
 use crate::advice::verbatim::suggested;
 
@@ -137,6 +137,12 @@ pub(crate) fn as_owner_of(db: Option<&Path>) -> String {
 
     let user = owner.map_or_else(|| NODE_USER.to_owned(), name_for_sudo);
     format!("{} {}", sudo_to(&user), quoted(&launch::program()))
+}
+
+/// Replaces the path of this binary in a suggested `command` with the program's name.
+pub(crate) fn with_program_name(command: &str) -> String {
+    let path = quoted(&launch::program());
+    command.replacen(&format!(" {path} "), &format!(" {PROGRAM} "), 1)
 }
 
 fn name_for_sudo(uid: u32) -> String {

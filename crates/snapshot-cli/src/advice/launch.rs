@@ -11,7 +11,7 @@ use std::{env, fs, iter};
 use snapshot_file::filesystem::is_same_file;
 
 /// The name under which this program is installed.
-const PROGRAM: &str = "blob-snapshot";
+pub(super) const PROGRAM: &str = "blob-snapshot";
 
 const SWITCHERS: [&str; 3] = ["sudo", "runuser", "su"];
 

@@ -15,7 +15,7 @@ use snapshot_store::Db;
 use test_support::rows::event;
 
 use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT};
-use crate::support::{Outcome, as_test_user};
+use crate::support::{Outcome, as_test_user, blob_snapshot, run};
 
 const STATUS: &str = "status --config node.yaml --state state --n-shards 10";
 const WATCH: &str = "status --config node.yaml --state state --n-shards 10 --as-watch";
@@ -359,6 +359,33 @@ fn suggested_repair_runs_as_the_owner_of_the_database() {
         return test_support::skip("only root can give a directory to another user");
     }
     assert_suggested(&format!("sudo -u '#{OTHER_USER}' blob-snapshot "));
+}
+
+#[test]
+fn suggested_repair_names_this_binary_in_text_and_keeps_its_name_in_json() {
+    let host = stopped_node();
+    fs::create_dir(host.path("second")).expect("created");
+    host.run("publish peer.bin --invalid-blobs peer.list --to second")
+        .exits(0);
+    host.unpack("behind", "other");
+    host.run("create --db other --epoch 6 --framing sealed -o wrong.bin")
+        .exits(0);
+    fs::rename(host.path("wrong.bin"), host.path(SNAPSHOT)).expect("moved");
+
+    let status = |options: &str| {
+        let line = format!("{STATUS} --peer peer --peer second{options}");
+        let mut command = blob_snapshot();
+        command
+            .env("PATH", "/nonexistent")
+            .current_dir(host.path(""));
+        run(command.args(line.split(' '))).exits(1)
+    };
+    let text = status("").text();
+    assert!(text.contains(env!("CARGO_BIN_EXE_blob-snapshot")), "{text}");
+
+    let report = status(" --json").json();
+    let repair = report["repair"][1].as_str().expect("a repair");
+    assert!(repair.starts_with(&as_test_user()), "{repair}");
 }
 
 #[test]

@@ -6,10 +6,12 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use snapshot_format::{BlobId, Epoch};
 
-use crate::advice::command_line::{as_owner_of, explain_placeholders, quoted_command};
+use crate::advice::command_line::{
+    as_owner_of, explain_placeholders, quoted_command, with_program_name,
+};
 use crate::advice::hint::quoted_path;
 use crate::advice::peer_location::can_be_peer;
 use crate::advice::procedure::Procedure;
@@ -68,6 +70,7 @@ pub(crate) struct Explanation {
     missing_marks: Vec<BlobId>,
     advice: Option<String>,
     /// The shell commands of the repair.
+    #[serde(serialize_with = "serialize_commands")]
     repair: Vec<String>,
     /// The number of peers that confirm what the repair installs; `None` if it relies on no peer.
     #[serde(skip)]
@@ -76,6 +79,12 @@ pub(crate) struct Explanation {
     /// the commands, because it has scrolled away by then.
     #[serde(skip)]
     precondition: Option<String>,
+}
+
+/// Scripts find the arguments of a command after the word `blob-snapshot`, so JSON has that word
+/// even if the text shows the binary's path.
+fn serialize_commands<S: Serializer>(commands: &[String], json: S) -> Result<S::Ok, S::Error> {
+    json.collect_seq(commands.iter().map(|command| with_program_name(command)))
 }
 
 impl Explanation {
