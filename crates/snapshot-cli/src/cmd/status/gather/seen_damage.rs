@@ -91,7 +91,7 @@ impl BeforeReading {
 
 /// A damaged log that an earlier run has seen, and that the files no longer show.
 pub(super) struct HiddenDamage {
-    /// What has happened since, and may have lost the writes.
+    /// Why the writes may be lost although the WAL looks intact, such as "the node has started".
     change: &'static str,
     /// Whether RocksDB still needs the damaged log, so that the advice for such a log applies.
     pub(super) is_log_needed: bool,
@@ -194,7 +194,7 @@ impl SeenDamage {
         let is_same_run = damage.is_for(now) || damage.files.has_run_of(now);
         let is_log_needed = !has_started && is_same_run && damage.log_to_flush.is_some();
         let change = if has_started && damage.later_identity.is_some() {
-            // That repair changes `CURRENT` too.
+            // `ldb repair` rewrites `CURRENT` as a start does, so the node may not have started.
             "ldb repair has run"
         } else if has_started {
             "the node has started"
@@ -248,7 +248,10 @@ impl SeenDamage {
     /// start that hides the damage, and the next run would not notice that start.
     fn with_new_damage(&self, node: &Node, before: &BeforeReading) -> Option<Record> {
         let error = node.database.error()?;
-        let files = before.files.as_ref().filter(|_| error.has_damaged_log())?;
+        if !error.has_damaged_log() {
+            return None;
+        }
+        let files = before.files.as_ref()?;
 
         // An earlier record of this database must stay, because only it shows a start in between.
         let mut record = match &self.damage {
