@@ -63,6 +63,39 @@ pub fn is_root_or_skip() -> bool {
     is_root
 }
 
+/// Whether a recent rclone is installed. If not, this reports that the test is skipped.
+#[must_use]
+#[track_caller]
+pub fn has_rclone_or_skip() -> bool {
+    /// The oldest version that the tests have passed with. Debian 12's 1.60 cannot serve S3, and
+    /// does not print the address of its HTTP server.
+    const MINIMUM: (u32, u32) = (1, 69);
+
+    let (major, minor) = MINIMUM;
+    let needed = format!("this test needs rclone {major}.{minor} or later");
+    let Ok(output) = Command::new("rclone").arg("--version").output() else {
+        skip(&needed);
+        return false;
+    };
+
+    let text = String::from_utf8_lossy(&output.stdout);
+    let installed = text.lines().next().unwrap_or_default();
+    let is_recent = rclone_version(installed).is_some_and(|version| version >= MINIMUM);
+    if !is_recent {
+        skip(&format!("{needed}, but found `{installed}`"));
+    }
+    is_recent
+}
+
+/// The major and minor version in a line such as `rclone v1.60.1-DEV`.
+fn rclone_version(line: &str) -> Option<(u32, u32)> {
+    let version = line.strip_prefix("rclone ")?.trim_start_matches('v');
+    let mut numbers = version.split(['.', '-']);
+    let major = numbers.next()?.parse().ok()?;
+    let minor = numbers.next()?.parse().ok()?;
+    Some((major, minor))
+}
+
 /// Unpacks a `.tar.zst` file into `dir`.
 pub fn unpack(archive: &Path, dir: &Path) {
     let unpacked = fs::File::open(archive)

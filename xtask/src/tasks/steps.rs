@@ -47,7 +47,7 @@ pub(super) struct Step {
 /// A tool that `setup` does not install. Without it the step is skipped, or fails in CI.
 #[derive(Clone, Copy)]
 pub(super) struct Tool {
-    /// A shell command that fails if the tool is missing.
+    /// A shell command that fails if the tool is missing or too old.
     pub(super) probe: &'static str,
     pub(super) install_hint: &'static str,
 }
@@ -103,6 +103,8 @@ const LINKS: &str = "lychee --offline --include-fragments --no-progress $(git ls
 const PYTHON: &str = "ruff check --no-cache tools && ruff format --no-cache --check tools && \
     ruff check --no-cache --config tools/ruff.toml crates && \
     mypy --strict --cache-dir=/dev/null tools/fleet.py tools/snapshot_decoder.py tools/stand_in.py";
+/// Older versions of mypy, such as Debian 12's, report errors in correct code.
+const PYTHON_PROBE: &str = "ruff --version && mypy --version | grep -v '^mypy [01]\\.'";
 const SCRIPTS: &str = "shellcheck $(git grep -lE '^#!/.*sh')";
 const ALERTS: &str = "promtool test rules ops/tests/*.yml";
 /// This omits security advisories. CI checks them on a schedule, so that a new advisory does not
@@ -135,7 +137,7 @@ pub(super) fn steps() -> Vec<Step> {
         step("links", "documents have no broken links", Command(LINKS))
             .needs("lychee --version", "`lychee` from conda-forge"),
         step("python", "Python code has no lints", Command(PYTHON))
-            .needs("ruff --version && mypy --version", "pip install -r .ci/requirements.txt"),
+            .needs(PYTHON_PROBE, "ruff, and mypy 2 or later: pip install -r .ci/requirements.txt"),
         step("scripts", "shell scripts have no lints", Command(SCRIPTS))
             .needs("shellcheck --version", "Debian's package `shellcheck`"),
         step("workflows", "GitHub workflows have no lints", Command("actionlint"))

@@ -143,7 +143,7 @@ fn run_step(context: &Context<'_>, step: &Step, started: Option<Background>) -> 
     {
         if context.sh.var_os("CI").is_none() {
             print::note(&format!(
-                "skipped, because its tool is missing: {install_hint}"
+                "skipped, because its tool is missing or too old: {install_hint}"
             ));
             return StepOutcome::ToolMissing;
         }
@@ -176,7 +176,7 @@ fn summary(outcomes: &[(&str, StepOutcome)]) -> Vec<String> {
     }
     if !skipped.is_empty() {
         lines.push(format!(
-            "not run, because their tools are not installed: {}",
+            "not run, because their tools are missing or too old: {}",
             skipped.join(", ")
         ));
     }
@@ -256,7 +256,7 @@ mod tests {
         ];
         let expected = [
             "fmt             ok       2 s",
-            "not run, because their tools are not installed: fuzz",
+            "not run, because their tools are missing or too old: fuzz",
         ];
         assert_eq!(summary(&outcomes), expected);
     }

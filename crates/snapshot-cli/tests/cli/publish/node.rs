@@ -505,6 +505,10 @@ fn publish_with_config_option_rejects_conflicting_arguments_and_invalid_snapshot
 
 #[test]
 fn publish_from_a_node_sends_its_snapshot_to_an_s3_bucket() {
+    if !test_support::has_rclone_or_skip() {
+        return;
+    }
+
     let node = Node::new();
     let mut rclone = Command::new("rclone");
     rclone.args([
@@ -514,9 +518,8 @@ fn publish_from_a_node_sends_its_snapshot_to_an_s3_bucket() {
         "--addr=127.0.0.1:0",
         "--auth-key=key,secret",
     ]);
-    let Ok(mut rclone) = rclone.arg(node.0.path()).stderr(Stdio::piped()).spawn() else {
-        return test_support::skip("rclone is not installed");
-    };
+    rclone.arg(node.0.path()).stderr(Stdio::piped());
+    let mut rclone = rclone.spawn().expect("rclone starts");
     let mut log = BufReader::new(rclone.stderr.take().expect("a pipe")).lines();
     let port = log.find_map(|line| {
         let line = line.ok()?;

@@ -1,7 +1,7 @@
 //! Starts real servers, each on a free port of this machine, and stops them when the test ends.
 //!
-//! If a server is not installed, its function returns `None` and the test is skipped. In CI the
-//! test fails instead, because `.ci/run` installs all servers.
+//! If a server is missing or too old, its function returns `None` and the test is skipped. In CI
+//! the test fails instead, because `.ci/run` installs all servers.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
@@ -38,6 +38,10 @@ impl Drop for Server {
 /// Runs `rclone serve` for a directory, with the protocol `http`, `webdav` or `s3`. For `s3`, each
 /// subdirectory is a bucket. Without a `key`, the server requires no credentials.
 pub(crate) fn rclone(protocol: &str, key: Option<&str>, dir: &Path) -> Option<Server> {
+    if !test_support::has_rclone_or_skip() {
+        return None;
+    }
+
     let mut command = Command::new("rclone");
     command.args(["serve", protocol, "--addr", "127.0.0.1:0", "--config", ""]);
     if let Some(key) = key {
