@@ -293,7 +293,12 @@ fn without_rocksdb(context: &Context<'_>) -> Result<()> {
 }
 
 fn tests(context: &Context<'_>) -> Result<()> {
-    context.run_tests(&["--workspace"], &["--skip", CLUSTERS])
+    let selection = ["--workspace"];
+    let filter = ["--skip", CLUSTERS];
+    context.run_tests(&selection, &filter)?;
+
+    let mut tally = context.tally.borrow_mut();
+    suite::repeat_as_root(context.sh, &selection, &filter, &mut tally)
 }
 
 fn doc_tests(context: &Context<'_>) -> Result<()> {

@@ -87,7 +87,7 @@ pub(super) fn run(
 
     for binary in build(sh, selection)? {
         print::note(&format!("running {}", binary.name));
-        let mut run = binary.run(sh, wrapper.as_deref(), filter)?;
+        let mut run = binary.run(sh, wrapper.as_deref(), filter, Sweeps::AsConfigured)?;
 
         if wrapper.is_some() && !run.skipped.is_empty() {
             let skipped = std::mem::take(&mut run.skipped);
@@ -95,7 +95,7 @@ pub(super) fn run(
             print::note("running the tests that an ordinary user has skipped");
             let mut only_skipped = vec!["--exact"];
             only_skipped.extend(skipped.keys().map(String::as_str));
-            run = binary.run(sh, None, &only_skipped)?;
+            run = binary.run(sh, None, &only_skipped, Sweeps::AsConfigured)?;
             let repeated = run.passed + run.failed.len() + run.skipped.len();
             ensure!(
                 repeated == skipped.len(),
@@ -110,6 +110,32 @@ pub(super) fn run(
             }
         }
         tally.add(run);
+    }
+    ensure!(tally.failed.len() == failed_before, "some tests failed");
+    Ok(())
+}
+
+/// If [`run`] has used an ordinary user, repeats the tests as root, who runs the README's commands
+/// in a container. Sweeps run their sample. Only failures count, because `run` has counted each
+/// test, and has required that one of the two users can run it.
+pub(super) fn repeat_as_root(
+    sh: &Shell,
+    selection: &[&str],
+    filter: &[&str],
+    tally: &mut Tally,
+) -> Result<()> {
+    if sh.var_os(AS_USER).is_none() {
+        return Ok(());
+    }
+
+    let failed_before = tally.failed.len();
+    for binary in build(sh, selection)? {
+        print::note(&format!("running {} as root", binary.name));
+        let run = binary.run(sh, None, filter, Sweeps::Sample)?;
+        for test in run.failed {
+            tally.passed = tally.passed.saturating_sub(1);
+            tally.failed.push(format!("{test}, as root"));
+        }
     }
     ensure!(tally.failed.len() == failed_before, "some tests failed");
     Ok(())
@@ -139,6 +165,14 @@ pub(super) fn run_doc_tests(sh: &Shell, tally: &mut Tally) -> Result<()> {
     tally.add(run);
     ensure!(has_passed, "some examples failed");
     Ok(())
+}
+
+/// How many cases the tests with many cases run.
+#[derive(Clone, Copy)]
+enum Sweeps {
+    /// All cases with `--all`, and otherwise a sample.
+    AsConfigured,
+    Sample,
 }
 
 struct TestBinary {
@@ -176,7 +210,13 @@ fn build(sh: &Shell, selection: &[&str]) -> Result<Vec<TestBinary>> {
 
 impl TestBinary {
     /// Runs the binary as `cargo test` does, through the program `wrapper` if there is one.
-    fn run(&self, sh: &Shell, wrapper: Option<&Path>, filter: &[&str]) -> Result<Run> {
+    fn run(
+        &self,
+        sh: &Shell,
+        wrapper: Option<&Path>,
+        filter: &[&str],
+        sweeps: Sweeps,
+    ) -> Result<Run> {
         let dir = sh.create_temp_dir()?;
         let skip_log = dir.path().join("skipped");
         fs::write(&skip_log, "")?;
@@ -198,6 +238,9 @@ impl TestBinary {
             .env("CARGO_MANIFEST_DIR", &self.package_dir)
             .env("INSTA_WORKSPACE_ROOT", sh.current_dir())
             .env(test_support::SKIP_LOG, &skip_log);
+        if matches!(sweeps, Sweeps::Sample) {
+            command.env_remove(test_support::sweep::FULL);
+        }
 
         let mut run = run_harness(&self.name, command, TIMEOUT)?;
         run.read_skip_log(&fs::read_to_string(skip_log)?)?;

@@ -25,8 +25,8 @@ use crate::report::variant;
 use crate::support::stand_in::StandIn;
 use crate::support::ten_shards::command;
 use crate::support::{
-    Outcome, TempDir, as_test_user, cleaned, content_digest, fixture, fixture_bytes, names, run,
-    temp_dir,
+    Outcome, TempDir, as_test_user, as_user_of_new_database, cleaned, content_digest, fixture,
+    fixture_bytes, names, run, temp_dir,
 };
 
 /// A content digest that matches no snapshot.
@@ -249,7 +249,7 @@ fn status_shows_the_row_in_which_the_node_differs_from_the_certified_snapshot() 
         "per_object_blob_info: 0 only in A, 1 only in B",
         &format!(
             "systemctl stop walrus-node\n  {}bootstrap --config node.yaml --network testnet",
-            as_test_user()
+            as_user_of_new_database()
         ),
     ] {
         assert!(text.contains(part), "{text}");

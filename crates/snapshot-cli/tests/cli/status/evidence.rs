@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Node, WRONG};
 use crate::scripted::{Scripted, answer, file};
-use crate::support::as_test_user;
+use crate::support::as_user_of_new_database;
 
 fn text(value: &Value) -> String {
     value.to_string()
@@ -44,8 +44,7 @@ fn status_decides_by_majority_whether_the_node_or_a_differing_peer_is_wrong() {
     let peers = "--peer liar --peer b --peer c --peer f";
     let report = node.is("differs", peers);
     assert_eq!(report["diff"]["blob_id"], node.blob_id("11.bin", 10));
-    // Without a database, a directory that belongs to root says nothing about the node's user.
-    let tool = as_test_user().replace("sudo blob-snapshot", "sudo -u walrus blob-snapshot");
+    let tool = as_user_of_new_database();
     let repair = [
         "sudo systemctl stop walrus-node",
         &format!(
