@@ -24,7 +24,8 @@ pub(super) struct FileState {
     /// The number of logs. Release 0.14 did not record it.
     #[serde(default)]
     logs: Option<usize>,
-    /// The total size of the manifests, which changes with each flush and each compaction.
+    /// The size of the manifest that `CURRENT` names, which changes with each flush and each
+    /// compaction. Releases before 0.15.2 recorded `all_manifest_bytes` here.
     manifest_bytes: Option<u64>,
     /// The first line of RocksDB's `LOG`, which has the time of the last start. Unlike `current`,
     /// it differs between two copies that were each started once.
@@ -37,6 +38,9 @@ pub(super) struct FileState {
     /// An upper bound for the newest log that the manifest knows. It is not saved.
     #[serde(skip)]
     pub(super) last_log: u64,
+    /// The total size of all manifests, including copies. It is not saved.
+    #[serde(skip)]
+    all_manifest_bytes: Option<u64>,
 }
 
 impl FileState {
@@ -44,18 +48,21 @@ impl FileState {
         // `current` and `first_log` come from one reading. Otherwise a start, which also makes the
         // old logs obsolete, could look like a flush.
         let manifest = read_manifest(db)?;
+        let manifest_name = format!("MANIFEST-{:06}", manifest.number);
+        let manifest_file = fs::metadata(db.join(&manifest_name));
         let log_sizes = sizes_of(db, |name| name.ends_with(".log"));
         let manifest_sizes = sizes_of(db, |name| name.starts_with("MANIFEST-"));
         Some(Self {
-            current: format!("MANIFEST-{:06}\n", manifest.number),
+            current: format!("{manifest_name}\n"),
             tables_id: manifest.tables_id,
             identity: Identity::of(db),
             log_bytes: log_sizes.as_ref().map(|sizes| sizes.iter().sum()),
             logs: log_sizes.as_ref().map(Vec::len),
-            manifest_bytes: manifest_sizes.map(|sizes| sizes.iter().sum()),
+            manifest_bytes: manifest_file.ok().map(|file| file.len()),
             start: first_line_of(&db.join("LOG")),
             first_log: manifest.first_log,
             last_log: manifest.last_log,
+            all_manifest_bytes: manifest_sizes.map(|sizes| sizes.iter().sum()),
         })
     }
 
@@ -103,7 +110,8 @@ impl FileState {
     pub(super) fn hiding_change(&self, later: &Self) -> Option<&'static str> {
         // A record of an earlier release does not say whether the node was running, so a changed
         // manifest may be a flush, after which RocksDB itself deletes logs.
-        let may_have_flushed = self.manifest_bytes != later.manifest_bytes;
+        let may_have_flushed = self.manifest_bytes != later.manifest_bytes
+            && self.manifest_bytes != later.all_manifest_bytes;
         if may_have_flushed {
             return None;
         }

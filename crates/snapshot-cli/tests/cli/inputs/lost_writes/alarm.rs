@@ -15,6 +15,7 @@ use crate::support::real_node::{Host, SNAPSHOT};
 
 const RECORD: &str = "state/damaged-wal.json";
 const NOT_FLUSHED: &str = "has not flushed that log since";
+const TRUNCATED: &str = "truncated or deleted since";
 
 /// A column family whose flushes leave the writes of [`start_and_write`] in memory.
 const OTHER_FAMILY: &str = "metadata";
@@ -34,6 +35,24 @@ fn node_with_alarm() -> Host {
     drop(host.open("db"));
     host.run(STATUS).refused(3, &["has started since"]);
     host
+}
+
+/// A stopped node whose log was cut at its corrupt record, after `status` had seen that record.
+fn node_with_truncated_log() -> Host {
+    let host = stopped_node();
+    let log = newest_log(&host);
+    let intact = fs::read(&log).expect("a log");
+    fs::write(&log, [&intact[..], &[7; 40_000]].concat()).expect("written");
+    host.run(STATUS).exits(3);
+    fs::write(&log, intact).expect("written");
+    host
+}
+
+/// Puts a copy of the manifest next to it, and returns its size.
+fn copy_manifest(host: &Host) -> u64 {
+    let current = fs::read_to_string(host.path("db/CURRENT")).expect("read");
+    let manifest = host.path("db").join(current.trim_end());
+    fs::copy(&manifest, manifest.with_extension("bak")).expect("copied")
 }
 
 #[test]
@@ -202,6 +221,29 @@ fn alarm_in_the_record_of_an_earlier_release_ends_with_a_flush() {
 
     node.flush().expect("flushed");
     assert_quiet_success(&host, STATUS);
+}
+
+#[test]
+fn alarm_does_not_take_a_copy_of_the_manifest_for_a_flush() {
+    let host = node_with_truncated_log();
+    copy_manifest(&host);
+    host.run(STATUS).refused(3, &[TRUNCATED]);
+}
+
+#[test]
+fn alarm_in_the_record_of_an_earlier_release_stays_beside_a_copy_of_the_manifest() {
+    let host = node_with_truncated_log();
+    let copied_bytes = copy_manifest(&host);
+
+    // Releases before 0.15.2 added up the sizes of all manifests.
+    let record = fs::read_to_string(host.path(RECORD)).expect("a record");
+    let mut entries: serde_json::Value = serde_json::from_str(&record).expect("JSON");
+    let entry = &mut entries[host.path("db/blob_info_snapshots").display().to_string()];
+    assert_eq!(entry["manifest_bytes"], copied_bytes);
+    entry["manifest_bytes"] = (2 * copied_bytes).into();
+    fs::write(host.path(RECORD), entries.to_string()).expect("written");
+
+    host.run(STATUS).refused(3, &[TRUNCATED]);
 }
 
 #[test]
