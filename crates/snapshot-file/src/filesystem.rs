@@ -199,7 +199,7 @@ pub fn is_special(path: &Path) -> io::Result<bool> {
 /// Whether both paths exist and lead to the same file.
 #[must_use]
 pub fn is_same_file(one: &Path, other: &Path) -> bool {
-    is_same(fs::metadata(one), fs::metadata(other))
+    os::lead_to_same_file(one, other)
 }
 
 /// Whether both metadata lookups succeeded and describe the same file.

@@ -33,11 +33,11 @@ impl Display for ReplacedFile {
 
 impl Error for ReplacedFile {}
 
-/// Whether `error` or one of its sources is about a corrupt or missing log.
+/// Whether `error` or one of its sources is about a corrupt or missing log. A replaced manifest
+/// counts too, because the next start will not find the writes that the node has flushed since.
 pub(crate) fn has_damaged_log(error: &(dyn Error + 'static)) -> bool {
-    causes_of(error).any(|cause| match cause.downcast_ref::<ReplacedFile>() {
-        Some(replaced) => replaced.log.is_some(),
-        None => cause.downcast_ref().is_some_and(shows_damaged_log),
+    causes_of(error).any(|cause| {
+        cause.is::<ReplacedFile>() || cause.downcast_ref().is_some_and(shows_damaged_log)
     })
 }
 

@@ -1,6 +1,7 @@
 //! Operations on files and processes that need Linux's system calls or `/proc`. `other.rs` has the
 //! fallbacks for other Unix systems.
 
+mod identity;
 mod open_files;
 
 use std::fs::{self, File, Metadata};
@@ -16,7 +17,8 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use self::open_files::writes_database;
+pub(crate) use self::identity::lead_to_same_file;
+use self::open_files::{has_lock_file_open, writes_database};
 
 /// The directory that lists the open files of this process.
 pub(crate) const DESCRIPTORS: &str = "/proc/self/fd";
@@ -178,11 +180,17 @@ pub fn program_name(pid: u32) -> Option<String> {
 #[must_use]
 pub fn database_writer(dir: &Path) -> Option<u32> {
     let processes = fs::read_dir("/proc").ok()?;
-    let mut pids = processes.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    let pids = processes.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
 
     // RocksDB always has background threads. A process with one thread may be a newly forked child,
     // which shares its parent's open files only until it calls `exec`.
-    pids.find(|&pid| has_several_threads(pid) && writes_database(pid, dir) && !is_dying(pid))
+    let pids: Vec<u32> = pids.filter(|&pid| has_several_threads(pid)).collect();
+
+    // The holder of `LOCK` comes first. Another process may use a mount that does not answer, or
+    // may be a FUSE daemon, which has the node's files open too.
+    let holder = pids.iter().find(|&&pid| has_lock_file_open(pid, dir));
+    let mut candidates = holder.into_iter().chain(&pids).copied();
+    candidates.find(|&pid| writes_database(pid, dir) && !is_dying(pid))
 }
 
 fn has_several_threads(pid: u32) -> bool {

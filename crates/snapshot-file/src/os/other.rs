@@ -25,6 +25,14 @@ pub(crate) fn is_same_file(one: &Metadata, other: &Metadata) -> bool {
     one.ino() == other.ino() && (one.dev() == other.dev() || change_time(one) == change_time(other))
 }
 
+/// Whether both paths exist and lead to the same file. This may wait for a network mount.
+pub(crate) fn lead_to_same_file(one: &Path, other: &Path) -> bool {
+    match (fs::metadata(one), fs::metadata(other)) {
+        (Ok(one), Ok(other)) => is_same_file(&one, &other),
+        _ => false,
+    }
+}
+
 /// Whether `dir` is [`DESCRIPTORS`], the nearest equivalent of Linux's `/proc`.
 pub(crate) fn is_process_directory(dir: &Path) -> bool {
     match (fs::canonicalize(dir), fs::canonicalize(DESCRIPTORS)) {

@@ -212,7 +212,8 @@ fn report_without_node(
     textfile: Option<&Textfile>,
     out: &mut Output,
 ) -> Result<()> {
-    let metrics_result = write_metrics(textfile, verdict.status, &Gauges::default(), out);
+    let gauges = Gauges::without_node(&errors);
+    let metrics_result = write_metrics(textfile, verdict.status, &gauges, out);
     let mut report = Report::new(&Facts::default(), verdict, None, errors, out);
     report.print(out)?;
     report.repeat_verdict(out)?;

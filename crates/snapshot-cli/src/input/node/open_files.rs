@@ -10,7 +10,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use snapshot_file::filesystem::is_same_file;
+use snapshot_file::filesystem::{is_same_file, parent};
 use snapshot_file::os;
 use snapshot_store::restore::Diagnosis;
 
@@ -33,7 +33,7 @@ pub(super) fn require_in_directory(db: &Path) -> Result<()> {
     let open_dir = files.iter().find(|file| is_same_file(&file.link, db));
     let node_dir = match open_dir {
         Some(dir) => dir.path.clone(),
-        None => db.canonicalize().unwrap_or_default(),
+        None => former_path(db, &files),
     };
     let is_in_node_dir = |file: &OpenFile| file.path.parent() == Some(&node_dir);
 
@@ -82,6 +82,18 @@ pub(super) fn require_in_directory(db: &Path) -> Result<()> {
     Err(CliError::new(FailureKind::Database, replaced).advise(procedure.to_string()))
 }
 
+/// The path under which the node has opened its `files`, if its directory is no longer at `db`.
+fn former_path(db: &Path, files: &[OpenFile]) -> PathBuf {
+    // A symlink may have taken the directory's place, for example after a move to another disk.
+    let parent_dir = parent(db).canonicalize().unwrap_or_default();
+    let unresolved = parent_dir.join(db.file_name().unwrap_or_default());
+    let is_in_unresolved = |file: &OpenFile| file.path.parent() == Some(&unresolved);
+    if files.iter().any(is_in_unresolved) {
+        return unresolved;
+    }
+    db.canonicalize().unwrap_or_default()
+}
+
 fn is_flushed(db: &Path, log: u64) -> bool {
     rocksdb_logs::read_manifest(db).is_ok_and(|manifest| manifest.first_log() > log)
 }
@@ -115,6 +127,8 @@ struct OpenFile {
 }
 
 impl OpenFile {
+    /// Omits the standard streams. They may go to a file that is named like a log of the WAL, such
+    /// as `20300101.log.txt`.
     fn all_of(pid: u32) -> Vec<Self> {
         let Ok(entries) = fs::read_dir(format!("/proc/{pid}/fd")) else {
             return Vec::new();
@@ -122,6 +136,10 @@ impl OpenFile {
 
         let mut files = Vec::new();
         for entry in entries.map_while(Result::ok) {
+            let is_standard_stream = matches!(entry.file_name().to_str(), Some("0" | "1" | "2"));
+            if is_standard_stream {
+                continue;
+            }
             let link = entry.path();
             if let Ok(path) = fs::read_link(&link) {
                 files.push(Self { link, path });

@@ -245,8 +245,8 @@ fn status_does_not_cache_the_nodes_invalid_blob_marks() {
     let manifest = fs::read_to_string(fleet.path("db/CURRENT")).expect("read");
     fs::remove_file(fleet.path("db").join(manifest.trim_end())).expect("removed");
     let later_run = fleet.status("unchecked", "b");
-    let warnings = later_run["warnings"].to_string();
-    assert!(warnings.contains("database cannot be read"), "{warnings}");
+    let problems = later_run["problems"].to_string();
+    assert!(problems.contains("may have lost writes"), "{later_run}");
 
     fs::remove_dir_all(fleet.path("state")).expect("removed");
     assert_eq!(fleet.status("unchecked", "b"), later_run);

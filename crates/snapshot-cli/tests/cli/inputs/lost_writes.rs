@@ -2,6 +2,10 @@
 
 mod alarm;
 #[cfg(target_os = "linux")]
+mod failing_start;
+#[cfg(target_os = "linux")]
+mod open_files;
+#[cfg(target_os = "linux")]
 mod running_node;
 mod status;
 

@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2, readlinkat};
 
+use super::identity::lead_to_same_file;
+
 /// The maximum number of symlinks that the kernel follows.
 const MAX_SYMLINKS: usize = 40;
 
@@ -21,17 +23,34 @@ const MAX_SYMLINKS: usize = 40;
 pub(super) fn writes_database(pid: u32, dir: &Path) -> bool {
     let files = open_files(pid);
     // A reader or a backup program opens the database's manifest only for reading.
-    let mut manifests = files.iter().filter(|file| file.is_writable("MANIFEST-"));
-    manifests
-        .any(|manifest| is_in(dir, manifest, &files) || was_moved_from(dir, manifest, &files, pid))
+    let manifests = || files.iter().filter(|file| file.is_writable("MANIFEST-"));
+
+    // The second search comes last, because it resolves paths, and so may wait for another mount.
+    manifests().any(|manifest| is_in(dir, manifest, &files))
+        || manifests().any(|manifest| was_moved_from(dir, manifest, &files, pid))
+}
+
+/// Whether the process has the file `LOCK` in `dir` open for writing, as the lock's holder does.
+pub(super) fn has_lock_file_open(pid: u32, dir: &Path) -> bool {
+    lock_file_in(dir, &open_files(pid)).is_some()
+}
+
+fn lock_file_in<'a>(dir: &Path, files: &'a [OpenFile]) -> Option<&'a OpenFile> {
+    let path = dir.join("LOCK");
+    files
+        .iter()
+        .find(|file| file.is_writable("LOCK") && file.is(&path))
 }
 
 /// Whether `file` is in `dir`, and that directory is open too, as it is in RocksDB.
 fn is_in(dir: &Path, file: &OpenFile, files: &[OpenFile]) -> bool {
-    let directory = files
+    open_directory_of(file, files).is_some_and(|directory| directory.is(dir))
+}
+
+fn open_directory_of<'a>(file: &OpenFile, files: &'a [OpenFile]) -> Option<&'a OpenFile> {
+    files
         .iter()
-        .find(|other| file.path.parent() == Some(&other.path));
-    directory.is_some_and(|directory| has_inode(dir, fs::metadata(&directory.descriptor)))
+        .find(|other| file.path.parent() == Some(&other.path))
 }
 
 /// Whether the process opened its database in `dir`, wherever `manifest` is now. RocksDB goes on
@@ -45,7 +64,12 @@ fn was_moved_from(dir: &Path, manifest: &OpenFile, files: &[OpenFile], pid: u32)
         return false;
     }
 
-    if holds_directory(dir, files) {
+    // A node that still replays its WAL has `dir` open, but writes only the manifest of another
+    // database, `events`. Its lock keeps a restore out. If `LOCK` was deleted, only this check can.
+    let is_of_other_database = open_directory_of(manifest, files).is_some();
+    let holds_lock = lock_file_in(dir, files).is_some_and(|lock| lock.is_locked(pid));
+    let is_start_with_lock = is_of_other_database && holds_lock;
+    if holds_directory(dir, files) && !is_start_with_lock {
         return true;
     }
 
@@ -67,8 +91,7 @@ fn was_moved_from(dir: &Path, manifest: &OpenFile, files: &[OpenFile], pid: u32)
 /// Whether `files` have `dir` as RocksDB does: open once for the database, and once more for its
 /// column families. A program that only lists or syncs the directory opens it once.
 fn holds_directory(dir: &Path, files: &[OpenFile]) -> bool {
-    let is_dir = |file: &&OpenFile| has_inode(dir, fs::metadata(&file.descriptor));
-    files.iter().filter(is_dir).count() >= 2
+    files.iter().filter(|file| file.is(dir)).count() >= 2
 }
 
 /// Reads the path of the database from the header of RocksDB's `LOG`.
@@ -137,6 +160,10 @@ struct OpenFile {
 }
 
 impl OpenFile {
+    fn is(&self, path: &Path) -> bool {
+        lead_to_same_file(&self.descriptor, path)
+    }
+
     /// Whether the file is open for writing, and its name starts with `prefix`.
     fn is_writable(&self, prefix: &str) -> bool {
         let name = self.path.file_name().unwrap_or_default();

@@ -578,6 +578,12 @@ impl Node {
 }
 
 fn unreadable(dir: &Path, args: &StatusArgs, facts: &Facts, error: io::Error) -> CliError {
+    // If the directory was emptied or hidden under a running node, `bootstrap` is the wrong advice.
+    #[cfg(feature = "database")]
+    if let Err(error) = crate::input::NodeDatabase::require_open_files(&args.installation.db) {
+        return error;
+    }
+
     let advice = if error.kind() == ErrorKind::NotFound && args.snapshot_dir.is_none() {
         format!(
             "check storage_path and that the disk is mounted; on a new disk, {}",

@@ -71,7 +71,7 @@ impl Reading {
         // This comes first, because a node keeps running even if all its files are deleted.
         #[cfg(feature = "database")]
         if let Err(error) = crate::input::NodeDatabase::require_open_files(db) {
-            return Ok(Self::Damaged(error));
+            return with_rocksdb::with_lost_writes(db, error, out).map(Self::Damaged);
         }
         if fs::metadata(db.join("CURRENT")).is_err_and(|error| !is_io_failure(&error)) {
             return Ok(Self::Absent);
@@ -135,6 +135,7 @@ mod with_rocksdb {
     use snapshot_store::{InvalidBlobsScanError, ScanError};
 
     use super::{Marks, Reading, Tables};
+    use crate::advice::storage_dir::has_database;
     use crate::error::{CliError, Result};
     use crate::input::{NodeDatabase, node_marks};
     use crate::interrupt::causing_signal;
@@ -161,6 +162,26 @@ mod with_rocksdb {
             Err(error) if error.is_checksum_mismatch() => Reading::Damaged(error),
             Err(error) => Reading::Failed(error),
         })
+    }
+
+    /// Adds any lost writes that the database shows to `error`, which is about the node's open
+    /// files. The advice of `error` stays, because no flush helps a node that uses other files.
+    pub(super) fn with_lost_writes(
+        db: &Path,
+        error: CliError,
+        out: &mut Output,
+    ) -> Result<CliError> {
+        if error.shows_lost_writes() || !has_database(db) {
+            return Ok(error);
+        }
+
+        match read(db, out)? {
+            Reading::Damaged(loss) if loss.shows_lost_writes() => {
+                let context = format!("{error}; the database at that path is damaged too");
+                Ok(loss.context(context).advise(error.advice))
+            }
+            _ => Ok(error),
+        }
     }
 
     fn read_tables(db: &Path, out: &mut Output) -> Result<Tables> {

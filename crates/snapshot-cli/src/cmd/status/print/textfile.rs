@@ -14,7 +14,7 @@ use snapshot_format::Epoch;
 use crate::cmd::status::facts::Facts;
 use crate::cmd::status::planning::readiness::Readiness;
 use crate::cmd::status::verdict::Status;
-use crate::error::Result;
+use crate::error::{CliError, Result};
 use crate::output::{ForceArg, Output, OutputPath, require_outside_database, warn_of};
 
 /// The size in bytes above which a file is not a textfile of `status`.
@@ -61,6 +61,16 @@ impl Gauges {
                 Readiness::NotRecoverable(_) => Some(0),
             },
             has_lost_writes: facts.has_lost_writes,
+        }
+    }
+
+    /// The gauges of a run that has found no snapshots. One of its `errors` may still show that the
+    /// running node has lost its files.
+    pub(crate) fn without_node(errors: &[CliError]) -> Self {
+        let has_lost_writes = errors.iter().any(CliError::shows_lost_writes);
+        Self {
+            has_lost_writes: has_lost_writes.then_some(true),
+            ..Self::default()
         }
     }
 

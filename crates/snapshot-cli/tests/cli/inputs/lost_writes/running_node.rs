@@ -14,6 +14,7 @@ use crate::support::real_node::{Host, SNAPSHOT};
 use crate::support::{names, run};
 
 const REPLACED: &str = "was deleted, renamed or replaced";
+const OTHER_DIRECTORY: &str = "does not use the database";
 
 fn manifest(host: &Host) -> PathBuf {
     let current = fs::read_to_string(host.path("db/CURRENT")).expect("read");
@@ -32,6 +33,12 @@ fn move_away(host: &Host, file: &Path) {
     let moved = host.path("store").join(file.file_name().expect("a name"));
     fs::rename(file, &moved).expect("moved");
     fs::copy(moved, file).expect("copied");
+}
+
+fn copy_directory(host: &Host, from: &str, to: &str) {
+    // This process would release the node's lock if it opened and closed `LOCK` itself.
+    let mut copy = Command::new("cp");
+    run(copy.arg("-a").args([host.path(from), host.path(to)])).exits(0);
 }
 
 /// Deletes the files in the database whose names are `wanted`.
@@ -88,6 +95,88 @@ fn status_reports_a_manifest_that_was_replaced_with_a_copy() {
 }
 
 #[test]
+fn status_remembers_a_replaced_manifest_after_a_restart() {
+    for replace in [rotate, move_away] {
+        let host = stopped_node();
+        let node = start_and_write(&host);
+        replace(&host, &manifest(&host));
+        assert_eq!(lost_writes_metric(&host).as_deref(), Some("1"));
+
+        // The manifest at the path does not get this flush.
+        node.flush().expect("flushed");
+        drop(node);
+        drop(host.open("db"));
+        host.run(STATUS).refused(3, &["has started since"]);
+    }
+}
+
+#[test]
+fn status_reports_a_deleted_manifest_as_lost_writes() {
+    let host = stopped_node();
+    let _node = start_and_write(&host);
+    fs::remove_file(manifest(&host)).expect("removed");
+    assert_eq!(lost_writes_metric(&host).as_deref(), Some("1"));
+}
+
+#[test]
+fn status_remembers_a_directory_that_was_moved_to_another_disk_and_replaced_with_a_symlink() {
+    let host = stopped_node();
+    let node = start_and_write(&host);
+    copy_directory(&host, "db", "disk");
+    fs::remove_dir_all(host.path("db")).expect("removed");
+    std::os::unix::fs::symlink("disk", host.path("db")).expect("linked");
+    node.put("later", "write").expect("written");
+    assert_no_advice_to_stop(&host, STATUS);
+
+    drop(node);
+    host.run(STATUS).refused(3, &["may have lost writes"]);
+}
+
+#[test]
+fn status_remembers_the_lost_log_of_a_directory_that_was_replaced_with_a_copy() {
+    let host = stopped_node();
+    let node = start_and_write(&host);
+    fs::rename(host.path("db"), host.path("moved")).expect("moved");
+    copy_directory(&host, "moved", "db");
+    // RocksDB deletes the flushed log from the copy, whose manifest still needs it.
+    node.flush().expect("flushed");
+    let words = ["may have lost writes", OTHER_DIRECTORY, "keep both"];
+    host.run(STATUS).refused(3, &words);
+    assert_eq!(lost_writes_metric(&host).as_deref(), Some("1"));
+
+    drop(node);
+    drop(host.open("db"));
+    host.run(STATUS).refused(3, &["has started since"]);
+}
+
+#[test]
+fn status_keeps_a_node_running_whose_directory_was_emptied() {
+    let host = stopped_node();
+    let node = start_and_write(&host);
+    delete(&host, |_| true);
+    fs::remove_dir_all(host.path("db/blob_info_snapshots")).expect("removed");
+    let text = printed(&host.run(STATUS).exits(3));
+    assert!(!text.contains("bootstrap"), "{text}");
+    assert_no_advice_to_stop(&host, STATUS);
+    assert_eq!(lost_writes_metric(&host).as_deref(), Some("1"));
+
+    drop(node);
+    let text = printed(&host.run(STATUS).exits(1));
+    assert!(text.contains("bootstrap"), "{text}");
+}
+
+#[test]
+fn status_suggests_no_bootstrap_for_an_empty_directory_in_place_of_a_running_node() {
+    let host = stopped_node();
+    let _node = start_and_write(&host);
+    fs::rename(host.path("db"), host.path("moved")).expect("moved");
+    fs::create_dir(host.path("db")).expect("created");
+    let text = printed(&host.run(STATUS).refused(3, &[OTHER_DIRECTORY]));
+    assert!(!text.contains("bootstrap"), "{text}");
+    assert_eq!(lost_writes_metric(&host), None);
+}
+
+#[test]
 fn status_remembers_a_replaced_log_although_the_manifest_was_replaced_too() {
     let host = stopped_node();
     let node = start_and_write(&host);
@@ -117,11 +206,8 @@ fn status_reports_a_node_that_runs_on_another_directory_but_records_no_lost_writ
     let host = stopped_node();
     let node = start_and_write(&host);
     fs::rename(host.path("db"), host.path("moved")).expect("moved");
-    // This process would release the node's lock if it opened and closed `LOCK` itself.
-    let mut copy = Command::new("cp");
-    run(copy.arg("-a").args([host.path("moved"), host.path("db")])).exits(0);
-    host.run(STATUS)
-        .refused(3, &["does not use the database", "mounted"]);
+    copy_directory(&host, "moved", "db");
+    host.run(STATUS).refused(3, &[OTHER_DIRECTORY, "mounted"]);
 
     drop(node);
     assert_quiet_success(&host, STATUS);
