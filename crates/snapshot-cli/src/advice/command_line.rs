@@ -145,8 +145,10 @@ pub(crate) fn with_program_name(command: &str) -> String {
     command.replacen(&format!(" {path} "), &format!(" {PROGRAM} "), 1)
 }
 
+/// The user that a suggested command runs as, for files that belong to `uid`. `sudo` rejects an ID
+/// without an account, as of a container's volume. Root will do, because a restore keeps the owner.
 fn name_for_sudo(uid: u32) -> String {
-    account(uid).map_or_else(|| format!("#{uid}"), |account| account.name)
+    account(uid).map_or_else(|| "root".to_owned(), |account| account.name)
 }
 
 /// The start of a command that runs this program again as the same user, from the shell that ran

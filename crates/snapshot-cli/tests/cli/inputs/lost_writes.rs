@@ -11,6 +11,7 @@ mod status;
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 use node_tables::merge::{BlobInfoOperand, ChangeInfo, ChangeType, PerObjectOperand};
 use node_tables::{BlobInfo, ColumnFamily};
@@ -345,7 +346,7 @@ fn repair_that_finds_no_snapshot_forbids_a_start_only_if_a_log_is_damaged() {
 
 #[test]
 fn suggested_repair_runs_as_the_owner_of_the_database() {
-    const OTHER_USER: u32 = 54_399;
+    const NOBODY: u32 = 65_534;
 
     let host = stopped_node();
     corrupt_log(&host);
@@ -359,10 +360,51 @@ fn suggested_repair_runs_as_the_owner_of_the_database() {
     assert_suggested(&as_test_user());
 
     // Root keeps `CURRENT`, as after `sudo ldb repair`.
-    if std::os::unix::fs::chown(host.path("db"), Some(OTHER_USER), None).is_err() {
+    if std::os::unix::fs::chown(host.path("db"), Some(NOBODY), None).is_err() {
         return test_support::skip("only root can give a directory to another user");
     }
-    assert_suggested(&format!("sudo -u '#{OTHER_USER}' blob-snapshot "));
+    assert_suggested("sudo -u nobody blob-snapshot ");
+}
+
+#[test]
+fn suggested_repair_runs_as_root_and_keeps_an_owner_who_has_no_account() {
+    const OWNER: &str = "54399";
+
+    if !test_support::is_root_or_skip() {
+        return;
+    }
+    let host = stopped_node();
+    let run_in_host = |line: &str| {
+        let mut shell = Command::new("sh");
+        run(shell.args(["-c", line]).current_dir(host.path(""))).exits(0)
+    };
+    let assert_plain_sudo = |outcome: &Outcome| {
+        let text = printed(outcome);
+        assert!(text.contains("sudo blob-snapshot bootstrap "), "{text}");
+        assert!(!text.contains("sudo -u"), "{text}");
+    };
+    let assert_owner_is_kept = || {
+        let others = run_in_host(&format!("find db* ! -uid {OWNER} -o ! -gid {OWNER}"));
+        assert_eq!(others.text(), "");
+    };
+
+    corrupt_log(&host);
+    run_in_host(&format!("chown -R {OWNER}:{OWNER} db"));
+    let status = host.run(STATUS).exits(3);
+    assert_plain_sudo(&status);
+    follow(&host, &follow(&host, &status));
+    host.run("check db --files").exits(0);
+    host.run(STATUS).exits(0);
+    assert!(host.path("db.old/CURRENT").exists());
+    assert_owner_is_kept();
+
+    // The same holds for a new volume.
+    run_in_host("rm -r db.old && find db -mindepth 1 -delete");
+    let status = host.run(STATUS).exits(1);
+    assert_plain_sudo(&status);
+    follow(&host, &status);
+    assert!(host.path("db/CURRENT").exists());
+    assert_owner_is_kept();
 }
 
 #[test]

@@ -17,7 +17,7 @@ sudo() {
     done
     (cd "$directory" && "$@")
 }
-is_node_user() { [[ $1 == walrus || $1 == "#$(id -u)" || $1 == "$(id -un 2>/dev/null)" ]]; }
+is_node_user() { [[ $1 == walrus || $1 == "$(id -un 2>/dev/null)" ]]; }
 chown() { command chown "${@/#walrus:walrus/$(id -u):$(id -g)}"; }
 install() {
     # Without a group, a real host gives the directory to root's group, and a restore warns about that.

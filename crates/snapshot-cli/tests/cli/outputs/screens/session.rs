@@ -31,7 +31,7 @@ except OSError:
     pass
 text = shown.decode().replace("\r", "")
 text = re.sub(r"\d+\.\d+(\s+s)\b", r"0.000\1", text)
-text = re.sub(r"sudo -u \S+", "sudo -u walrus", text)
+text = re.sub(r"sudo (-u \S+ )?blob-snapshot", "sudo -u walrus blob-snapshot", text)
 text = re.sub(r"needed,\s+[\d.]+\s+\w+\s+free", "needed,\n  [space] free", text)
 for code, name in {0: "/", 1: "bold", 31: "red", 32: "green", 33: "yellow", 36: "cyan"}.items():
     text = text.replace(f"\x1b[{code}m", f"<{name}>")
