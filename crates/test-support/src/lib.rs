@@ -68,8 +68,8 @@ pub fn is_root_or_skip() -> bool {
 #[track_caller]
 pub fn has_rclone_or_skip() -> bool {
     /// The oldest version that the tests have passed with. Debian 12's 1.60 cannot serve S3, and
-    /// does not print the address of its HTTP server.
-    const MINIMUM: (u32, u32) = (1, 69);
+    /// even 1.69 does not print the address of its HTTP server.
+    const MINIMUM: (u32, u32) = (1, 72);
 
     let (major, minor) = MINIMUM;
     let needed = format!("this test needs rclone {major}.{minor} or later");
