@@ -1,8 +1,7 @@
 //! A node that has opened its database `events`, and is replaying a WAL on which it will fail.
 
-use std::fs;
 use std::sync::{Mutex, mpsc};
-use std::thread;
+use std::{env, fs, thread};
 
 use snapshot_store::Db;
 use snapshot_store::rocksdb::{ColumnFamilyDescriptor, DBRecoveryMode, Options};
@@ -10,6 +9,20 @@ use snapshot_store::rocksdb::{ColumnFamilyDescriptor, DBRecoveryMode, Options};
 use super::{STATUS, WAL_REPAIR, assert_quiet_success, newest_log, stopped_node};
 use crate::support::databases::db_options;
 use crate::support::real_node::Host;
+
+/// Runs `test` in a process of its own. That process is the node, so the open files of other tests
+/// would count as the node's.
+fn in_own_process(test: impl FnOnce()) {
+    const IS_CHILD: &str = "TEST_IS_IN_OWN_PROCESS";
+
+    if env::var_os(IS_CHILD).is_some() {
+        return test();
+    }
+    let mut child = test_support::child(thread::current().name().expect("a test"));
+    let output = child.env(IS_CHILD, "1").output().expect("started");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{stderr}");
+}
 
 /// Corrupts the last of the three records in the newest log, and returns the intact log.
 fn corrupt_end_of_log(host: &Host) -> Vec<u8> {
@@ -59,23 +72,27 @@ fn during_failing_start(host: &Host, action: impl FnOnce()) {
 
 #[test]
 fn alarm_ends_when_a_log_is_put_back_although_status_met_a_failing_start() {
-    let host = stopped_node();
-    let intact = corrupt_end_of_log(&host);
-    during_failing_start(&host, || {
-        host.run(STATUS).refused(3, &["may have lost writes"]);
-    });
+    in_own_process(|| {
+        let host = stopped_node();
+        let intact = corrupt_end_of_log(&host);
+        during_failing_start(&host, || {
+            host.run(STATUS).refused(3, &["may have lost writes"]);
+        });
 
-    fs::write(newest_log(&host), intact).expect("written");
-    assert_quiet_success(&host, STATUS);
+        fs::write(newest_log(&host), intact).expect("written");
+        assert_quiet_success(&host, STATUS);
+    });
 }
 
 #[test]
 fn repair_refuses_to_run_under_a_failing_start_even_if_the_lock_file_was_deleted() {
-    let host = stopped_node();
-    corrupt_end_of_log(&host);
-    during_failing_start(&host, || {
-        host.run(WAL_REPAIR).refused(3, &["is in use"]);
-        fs::remove_file(host.path("db/LOCK")).expect("removed");
-        host.run(WAL_REPAIR).refused(3, &["is in use"]);
+    in_own_process(|| {
+        let host = stopped_node();
+        corrupt_end_of_log(&host);
+        during_failing_start(&host, || {
+            host.run(WAL_REPAIR).refused(3, &["is in use"]);
+            fs::remove_file(host.path("db/LOCK")).expect("removed");
+            host.run(WAL_REPAIR).refused(3, &["is in use"]);
+        });
     });
 }
