@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// The environment variable that names a wrapper program, which runs its arguments as an ordinary
 /// user. If it is set, all tests run through the wrapper. Tests that skip themselves there then run
-/// again as the current user.
+/// again as the current user. See also [`repeat_as_root`].
 const AS_USER: &str = "XTASK_AS_USER";
 
 /// The combined results of all test binaries.
@@ -115,9 +115,9 @@ pub(super) fn run(
     Ok(())
 }
 
-/// If [`run`] has used an ordinary user, repeats the tests as root, who runs the README's commands
-/// in a container. Sweeps run their sample. Only failures count, because `run` has counted each
-/// test, and has required that one of the two users can run it.
+/// If [`run`] has used an ordinary user, repeats the tests as root, as in a fresh container.
+/// Sweeps run their sample. Only failures count, because `run` has counted each test, and has
+/// required that one of the two users can run it.
 pub(super) fn repeat_as_root(
     sh: &Shell,
     selection: &[&str],

@@ -145,8 +145,10 @@ pub(crate) fn with_program_name(command: &str) -> String {
     command.replacen(&format!(" {path} "), &format!(" {PROGRAM} "), 1)
 }
 
-/// The user that a suggested command runs as, for files that belong to `uid`. `sudo` rejects an ID
-/// without an account, as of a container's volume. Root will do, because a restore keeps the owner.
+/// The user that a suggested command runs as, for files that belong to `uid`.
+///
+/// `sudo` rejects an ID without an account, such as the owner of a container's volume. Root is safe
+/// in its place, because a restore keeps the owner of the files.
 fn name_for_sudo(uid: u32) -> String {
     account(uid).map_or_else(|| "root".to_owned(), |account| account.name)
 }

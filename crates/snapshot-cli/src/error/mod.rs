@@ -261,7 +261,7 @@ impl CliError {
         }
     }
 
-    /// Whether this error is about a corrupt or missing log of the WAL.
+    /// Whether this error is about a corrupt or missing log of the WAL, or a replaced manifest.
     pub(crate) fn has_damaged_log(&self) -> bool {
         has_damaged_log(&*self.cause)
     }

@@ -1,4 +1,5 @@
-//! Compares files by their device and inode, without waiting for the server of a network mount.
+//! Compares files by their device and inode. For a link in `/proc/PID/fd`, this never waits for the
+//! server of a network mount.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;

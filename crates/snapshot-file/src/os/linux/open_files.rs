@@ -64,8 +64,9 @@ fn was_moved_from(dir: &Path, manifest: &OpenFile, files: &[OpenFile], pid: u32)
         return false;
     }
 
-    // A node that still replays its WAL has `dir` open, but writes only the manifest of another
-    // database, `events`. Its lock keeps a restore out. If `LOCK` was deleted, only this check can.
+    // A node that still replays its WAL has `dir` open, but writes only the manifest of its other
+    // database, `events`. That node is no writer while it holds `LOCK`, which already blocks a
+    // restore. If `LOCK` was deleted, the node must count as a writer to block the restore.
     let is_of_other_database = open_directory_of(manifest, files).is_some();
     let holds_lock = lock_file_in(dir, files).is_some_and(|lock| lock.is_locked(pid));
     let is_start_with_lock = is_of_other_database && holds_lock;

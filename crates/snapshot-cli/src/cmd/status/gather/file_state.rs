@@ -109,7 +109,8 @@ impl FileState {
     /// node must not have started in between.
     pub(super) fn hiding_change(&self, later: &Self) -> Option<&'static str> {
         // A record of an earlier release does not say whether the node was running, so a changed
-        // manifest may be a flush, after which RocksDB itself deletes logs.
+        // manifest may be a flush, after which RocksDB itself deletes logs. Before 0.15.2, the
+        // record had the total size of all manifests, so that size is no change either.
         let may_have_flushed = self.manifest_bytes != later.manifest_bytes
             && self.manifest_bytes != later.all_manifest_bytes;
         if may_have_flushed {

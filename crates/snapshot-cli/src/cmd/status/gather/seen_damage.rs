@@ -1,4 +1,5 @@
-//! Remembers between runs of `status` that a log of the node's WAL was corrupt or missing.
+//! Remembers between runs of `status` that a log of the node's WAL was corrupt or missing. A
+//! replaced manifest counts as damage to the newest log.
 //!
 //! A node that starts on such a WAL drops writes, and its database looks intact afterwards. systemd
 //! can restart the node before anyone has read the alert, so the alert must outlast that start. It
@@ -111,7 +112,7 @@ impl HiddenDamage {
         };
         let message = format!(
             "the node's database may have lost writes: an earlier run found a corrupt or missing \
-             log{place}, and {} since",
+             log (or a replaced manifest){place}, and {} since",
             self.change
         );
         let advice = format!(

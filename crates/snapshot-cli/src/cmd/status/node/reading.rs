@@ -109,7 +109,7 @@ impl Reading {
         self.error().is_some_and(CliError::forbids_stop)
     }
 
-    /// Whether a log of the WAL is corrupt or missing.
+    /// Whether a log of the WAL is corrupt or missing, or the manifest was replaced.
     pub(crate) fn has_damaged_log(&self) -> bool {
         matches!(self, Self::Damaged(error) if error.has_damaged_log())
     }
