@@ -135,7 +135,12 @@ pub(crate) fn as_owner_of(db: Option<&Path>) -> String {
         return as_this_user();
     }
 
-    let user = owner.map_or_else(|| NODE_USER.to_owned(), name_for_sudo);
+    let user = match owner {
+        // By default, `sudo` rejects an ID without an account, such as the owner of a container's
+        // volume. Root is safe in its place, because a restore keeps the owner of the files.
+        Some(uid) => account(uid).map_or_else(|| "root".to_owned(), |account| account.name),
+        None => NODE_USER.to_owned(),
+    };
     format!("{} {}", sudo_to(&user), quoted(&launch::program()))
 }
 
@@ -145,12 +150,8 @@ pub(crate) fn with_program_name(command: &str) -> String {
     command.replacen(&format!(" {path} "), &format!(" {PROGRAM} "), 1)
 }
 
-/// The user that a suggested command runs as, for files that belong to `uid`.
-///
-/// `sudo` rejects an ID without an account, such as the owner of a container's volume. Root is safe
-/// in its place, because a restore keeps the owner of the files.
 fn name_for_sudo(uid: u32) -> String {
-    account(uid).map_or_else(|| "root".to_owned(), |account| account.name)
+    account(uid).map_or_else(|| format!("#{uid}"), |account| account.name)
 }
 
 /// The start of a command that runs this program again as the same user, from the shell that ran

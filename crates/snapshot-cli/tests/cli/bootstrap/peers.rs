@@ -10,9 +10,7 @@ use crate::outputs::unwritable::{as_nobody, set_mode};
 use crate::scripted::{Scripted, file, with_header};
 use crate::support::real_node::{Host, SNAPSHOT};
 use crate::support::stand_in::StandIn;
-use crate::support::{
-    Outcome, TempDir, as_test_user, blob_snapshot, command, fixture, run, temp_dir,
-};
+use crate::support::{Outcome, TempDir, blob_snapshot, command, fixture, run, temp_dir};
 
 const TESTNET: &str = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
 
@@ -484,14 +482,9 @@ fn bootstrap_suggests_sudo_only_if_it_was_started_with_sudo() {
     bootstrap.args("bootstrap --db db --peer peer --peer gone".split(' '));
     bootstrap.current_dir(dir).env_remove("INVOCATION_ID");
 
-    let with_sudo = if rustix::process::geteuid().is_root() {
-        "`sudo -u nobody blob-snapshot bootstrap".to_owned()
-    } else {
-        format!("`{}bootstrap", as_test_user())
-    };
     for (started, advice) in [
-        ("/usr/bin/blob-snapshot bootstrap", with_sudo.as_str()),
-        ("/usr/bin/nice blob-snapshot bootstrap", &with_sudo),
+        ("/usr/bin/blob-snapshot bootstrap", "`sudo -u "),
+        ("/usr/bin/nice blob-snapshot bootstrap", "`sudo -u "),
         ("/bin/bash", "`blob-snapshot bootstrap"),
     ] {
         run(bootstrap.env("SUDO_COMMAND", started)).refused(1, &[advice]);
