@@ -62,6 +62,17 @@ fn stopped_node() -> Host {
     host
 }
 
+/// A stopped node whose log was cut at its corrupt record, after `status` had seen that record.
+fn node_with_truncated_log() -> Host {
+    let host = stopped_node();
+    let log = newest_log(&host);
+    let intact = fs::read(&log).expect("a log");
+    fs::write(&log, [&intact[..], &[7; 40_000]].concat()).expect("written");
+    host.run(STATUS).exits(3);
+    fs::write(&log, intact).expect("written");
+    host
+}
+
 /// Opens the database as a running node, and adds writes to its newest log.
 fn start_and_write(host: &Host) -> Db {
     let node = host.open("db");
@@ -477,13 +488,7 @@ fn status_keeps_failing_if_the_node_starts_on_a_log_that_was_seen_damaged() {
 
 #[test]
 fn status_keeps_failing_if_a_log_that_was_seen_corrupt_is_truncated() {
-    let host = stopped_node();
-    let log = newest_log(&host);
-    let intact = fs::read(&log).expect("a log");
-    fs::write(&log, [&intact[..], &[7; 40_000]].concat()).expect("written");
-    host.run(STATUS).exits(3);
-
-    fs::write(&log, intact).expect("written");
+    let host = node_with_truncated_log();
     host.run("check db --files").exits(0);
     let status = host
         .run(STATUS)

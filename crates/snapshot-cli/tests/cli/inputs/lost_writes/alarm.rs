@@ -8,7 +8,8 @@ use snapshot_store::rocksdb::Options;
 
 use super::{
     DO_NOT_START, KEEP_RUNNING, REPAIR, STATUS, assert_quiet_success, corrupt, corrupt_log,
-    delete_log, lost_writes_metric, newest_log, printed, start_and_write, stopped_node,
+    delete_log, lost_writes_metric, newest_log, node_with_truncated_log, printed, start_and_write,
+    stopped_node,
 };
 use crate::support::names;
 use crate::support::real_node::{Host, SNAPSHOT};
@@ -34,17 +35,6 @@ fn node_with_alarm() -> Host {
     host.run(STATUS).exits(3);
     drop(host.open("db"));
     host.run(STATUS).refused(3, &["has started since"]);
-    host
-}
-
-/// A stopped node whose log was cut at its corrupt record, after `status` had seen that record.
-fn node_with_truncated_log() -> Host {
-    let host = stopped_node();
-    let log = newest_log(&host);
-    let intact = fs::read(&log).expect("a log");
-    fs::write(&log, [&intact[..], &[7; 40_000]].concat()).expect("written");
-    host.run(STATUS).exits(3);
-    fs::write(&log, intact).expect("written");
     host
 }
 
