@@ -451,13 +451,18 @@ mod since_release_0_4 {
 
     use super::*;
 
-    const RELEASES: [&str; 12] = [
+    const RELEASES: [&str; 14] = [
         "2cb26754", "e64c3d70", "2d86f818", "2a4ffb36", "db716ad4", "0b182cc1", "4860f2d5",
-        "6e3fddda", "691d4dbf", "73c5fe45", "ba76e8a7", "eb913a14",
+        "6e3fddda", "691d4dbf", "73c5fe45", "ba76e8a7", "eb913a14", "dc61b392", "17053f38",
     ];
 
     fn read_json(path: &Path) -> Value {
         serde_json::from_slice(&fs::read(path).expect("read")).expect("JSON")
+    }
+
+    fn only_entry(state: &Value) -> (&String, &Value) {
+        let mut nodes = state.as_object().expect("paths").iter();
+        nodes.next().expect("one node")
     }
 
     #[test]
@@ -490,6 +495,37 @@ mod since_release_0_4 {
                 assert_eq!(catalog["nodes"].as_object().expect("keys").len(), 1);
                 catalog["nodes"] = recorded["nodes"].clone();
                 assert_eq!(catalog, recorded);
+            }
+        }
+    }
+
+    #[test]
+    fn status_keeps_the_alarms_about_lost_writes_of_earlier_releases() {
+        let alarms = [
+            ("alarm-running", "has not flushed that log since"),
+            ("alarm-stopped", "truncated or deleted since"),
+        ];
+        for dir in ["dc61b392", "17053f38"].map(stored_by) {
+            for (name, change) in alarms {
+                let path = dir.path().canonicalize().expect("a directory").join(name);
+                let config = format!("storage_path: {}/db\n", path.display());
+                fs::write(path.join("node.yaml"), config).expect("written");
+                fs::create_dir(path.join("peer")).expect("created");
+                command(&path, "publish ../counted.bin --n-shards 10 --to peer").exits(0);
+
+                // The files no longer show the damage.
+                let status = "status --config node.yaml --peer peer --n-shards 10 --state";
+                command(&path, &format!("{status} new")).exits(0);
+
+                // The record is tied to the database's path and to the creation time of a file.
+                let unpacked = read_json(&path.join("new/database.json"));
+                let (key, database) = only_entry(&unpacked);
+                let file = path.join("state/damaged-wal.json");
+                let mut record = only_entry(&read_json(&file)).1.clone();
+                record["identity"] = database["identity"].clone();
+                fs::write(file, json!({ key: record }).to_string()).expect("written");
+
+                command(&path, &format!("{status} state")).refused(3, &[change]);
             }
         }
     }
