@@ -17,14 +17,15 @@ use std::path::Path;
 
 use snapshot_file::{Hashing, Progress, SnapshotReader, Stage, Unit};
 use snapshot_format::{
-    BlobId, CommonFields, Epoch, Event, InvalidBlob, InvalidBlobs, Item, SectionId, Table,
-    ValueError,
+    BlobId, CommonFields, Epoch, Event, FormatVersion, InvalidBlob, InvalidBlobs, Item, SectionId,
+    Table, ValueError,
 };
 
 use crate::marks::{InvalidBlobsScanError, decode_mark, for_each_mark, row_error, scan_error};
 use crate::origin::read_lacks_marks;
 use crate::plan::KeyRange;
 use crate::scan::TableView;
+use crate::sections;
 
 /// The maximum number of invalid blobs for which one pass over all objects searches. This limits
 /// their memory to 10 MiB. A real network has few invalid blobs, but a database can have any
@@ -115,10 +116,15 @@ fn find_objects_in_view(
         return Ok(());
     }
 
-    progress.enter(SCANNING_OBJECTS, view.estimated_counts().total());
+    progress.enter(
+        SCANNING_OBJECTS,
+        sections::estimated_rows(view, FormatVersion::V1),
+    );
     for table in [Table::PerObjectBlobInfo, Table::PerObjectPooledBlobInfo] {
         let all_keys = KeyRange::default();
-        let mut rows = view.scan(table, &all_keys).map_err(scan_error(view))?;
+        let mut rows = view
+            .scan(table.into(), &all_keys)
+            .map_err(scan_error(view))?;
         while let Some((key, value)) = rows.next().map_err(scan_error(view))? {
             progress.check()?;
             progress.advance(1);

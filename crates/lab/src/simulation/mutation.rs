@@ -17,7 +17,7 @@ use node_tables::{
 };
 use rocksdb::WriteBatch;
 use snapshot_file::naming::{ArtifactKind, ArtifactName};
-use snapshot_format::{Epoch, PerObjectBlobInfo, PerTable, Table};
+use snapshot_format::{Epoch, PerObjectBlobInfo, SectionId};
 use snapshot_store::{Extent, KeyRange, Row, RowCursor, ScanError, TableView};
 
 use super::oracle::Expected;
@@ -241,12 +241,16 @@ impl TableView for UnpinnedView<'_> {
 
     fn scan<'a>(
         &'a self,
-        table: Table,
+        section: SectionId,
         range: &KeyRange,
     ) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
+        if section == SectionId::Marks {
+            return self.original.scan(section, range);
+        }
+
         let copy_rows = |view: &dyn NodeView| {
             let mut rows = Vec::new();
-            let mut cursor = view.scan(table, range)?;
+            let mut cursor = view.scan(section, range)?;
             while let Some((key, value)) = cursor.next()? {
                 rows.push((key.to_vec(), value.to_vec()));
             }
@@ -263,16 +267,12 @@ impl TableView for UnpinnedView<'_> {
         }))
     }
 
-    fn scan_aggregate<'a>(&'a self) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
-        self.original.scan_aggregate()
+    fn extents(&self, sections: &[SectionId]) -> Result<Vec<Vec<Extent>>, ScanError> {
+        self.original.extents(sections)
     }
 
-    fn extents(&self) -> Result<PerTable<Vec<Extent>>, ScanError> {
-        self.original.extents()
-    }
-
-    fn estimated_counts(&self) -> PerTable<u64> {
-        self.original.estimated_counts()
+    fn estimated_rows(&self, section: SectionId) -> u64 {
+        self.original.estimated_rows(section)
     }
 }
 

@@ -13,8 +13,8 @@ use crate::in_front;
 use crate::logs::logged;
 use crate::misconfigured::mode_error;
 use node_hook::{BlobInfoSnapshotConfig, Epoch, Mode, Outcome, Probe, Stage, Step};
-use snapshot_format::{Framing, max_size};
-use snapshot_store::{Database, OpenOptions, TableView as _};
+use snapshot_format::{FormatVersion, Framing};
+use snapshot_store::{Database, OpenOptions, estimated_size};
 
 const CHECKPOINT_MODES: [Mode; 2] = [Mode::Checkpoint, Mode::Snapshot];
 
@@ -166,7 +166,7 @@ fn disk_space_check_for_a_snapshot_does_not_count_merge_operands_as_rows() {
     fill(node.storage(), 64 + 1);
     let checkpoint = node.path("checkpoint_epoch_7");
     let database = Database::open(&checkpoint, &OpenOptions::default()).expect("whole");
-    let estimate = max_size(Framing::Sealed, &database.estimated_counts());
+    let estimate = estimated_size(&database, FormatVersion::V1, Framing::Sealed);
     drop(database);
     assert!(estimate > 10 << 20, "the estimate would fit: {estimate}");
     let hook = node.hook(Mode::Snapshot);

@@ -16,8 +16,7 @@ use crate::value::ValueError;
 /// A decoded value of any of the three tables.
 ///
 /// Walrus stores each value as an enum in Sui's BCS encoding, with a variant for each version of
-/// the value's layout. A `Record` can hold only the first variant of that stored enum.
-/// [`SectionId::read_fields`](crate::SectionId::read_fields) reads every variant.
+/// the value's layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize)]
 #[serde(untagged)]
 #[expect(missing_docs, reason = "each variant has the name of its table")]
@@ -32,7 +31,7 @@ impl Record {
     ///
     /// # Errors
     ///
-    /// If `value` is not the canonical BCS of the stored enum's first variant.
+    /// If `value` is not the canonical BCS of a known variant.
     pub fn decode(table: Table, value: &[u8]) -> Result<Self, ValueError> {
         Ok(match table {
             Table::PerObjectBlobInfo => Self::PerObjectBlobInfo(PerObjectBlobInfo::decode(value)?),
@@ -80,7 +79,7 @@ impl Entry<'_> {
     ///
     /// # Errors
     ///
-    /// If the value is not the stored enum's first variant.
+    /// If the value is not the canonical BCS of a known variant.
     /// [`SectionId::read_fields`](crate::SectionId::read_fields) reads every variant.
     pub fn record(&self) -> Result<Record, ValueError> {
         Record::decode(self.table, self.value)

@@ -36,8 +36,7 @@ variants! { 0 => PerObjectBlobInfoV1 }
 /// A blob object that owns its storage, as a node records it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PerObjectBlobInfo {
-    /// Version 1. Future versions will not be added here, because a new variant would break
-    /// programs that match on this enum.
+    /// Version 1.
     V1(PerObjectBlobInfoV1),
 }
 
@@ -49,7 +48,7 @@ impl PerObjectBlobInfo {
     ///
     /// # Errors
     ///
-    /// If `value` is not the canonical BCS of the first variant.
+    /// If `value` is not the canonical BCS of a known variant.
     #[inline]
     pub fn decode(value: &[u8]) -> Result<Self, ValueError> {
         let mut fields = Fields::new(value);

@@ -32,8 +32,7 @@ variants! { 0 => PerObjectPooledBlobInfoV1 }
 /// A blob object whose storage belongs to a pool, as a node records it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PerObjectPooledBlobInfo {
-    /// Version 1. Future versions will not be added here, because a new variant would break
-    /// programs that match on this enum.
+    /// Version 1.
     V1(PerObjectPooledBlobInfoV1),
 }
 
@@ -45,7 +44,7 @@ impl PerObjectPooledBlobInfo {
     ///
     /// # Errors
     ///
-    /// If `value` is not the canonical BCS of the first variant.
+    /// If `value` is not the canonical BCS of a known variant.
     #[inline]
     pub fn decode(value: &[u8]) -> Result<Self, ValueError> {
         let mut fields = Fields::new(value);

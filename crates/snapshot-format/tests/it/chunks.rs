@@ -89,7 +89,7 @@ fn join_fails_if_a_chunk_is_missing_repeated_or_from_another_snapshot() {
     assert_eq!(
         join(&[zero(), chunk(1, HEADER, &[2])]),
         Err(ChunkError::KeysNotIncreasing {
-            table: Table::StoragePoolInfo,
+            section: Table::StoragePoolInfo.into(),
             previous,
             key
         })
@@ -159,9 +159,9 @@ fn join_fails_if_a_chunk_is_not_sealed_or_the_tables_are_out_of_order() {
     }
     assert_eq!(
         errors.first(),
-        Some(&ChunkError::TableOrder {
-            table: Table::PerObjectBlobInfo,
-            previous: Table::StoragePoolInfo
+        Some(&ChunkError::SectionOrder {
+            section: Table::PerObjectBlobInfo.into(),
+            previous: Table::StoragePoolInfo.into()
         })
     );
 }

@@ -198,7 +198,7 @@ fn snapshot_creation_reports_a_write_error_at_any_offset_of_the_output() {
 #[test]
 fn snapshot_creation_stops_scanning_for_invalid_blobs_after_a_write_error() {
     use node_tables::{BlobInfo, BlobInfoV1, ValidBlobInfoV1};
-    use snapshot_format::PerTable;
+    use snapshot_format::SectionId;
     use snapshot_store::{Extent, KeyRange, Row, RowCursor, TableView, create_versioned};
 
     /// A database whose `aggregate_blob_info` never ends, so that this test ends only if the scan
@@ -218,20 +218,20 @@ fn snapshot_creation_stops_scanning_for_invalid_blobs_after_a_write_error() {
         }
         fn scan<'a>(
             &'a self,
-            table: Table,
+            section: SectionId,
             range: &KeyRange,
         ) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
-            self.0.scan(table, range)
-        }
-        fn scan_aggregate<'a>(&'a self) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
+            if section != SectionId::Marks {
+                return self.0.scan(section, range);
+            }
             let row = BlobInfo::V1(BlobInfoV1::Valid(ValidBlobInfoV1::default()));
             Ok(Box::new(Repeat(row.encode())))
         }
-        fn extents(&self) -> Result<PerTable<Vec<Extent>>, ScanError> {
-            self.0.extents()
+        fn extents(&self, sections: &[SectionId]) -> Result<Vec<Vec<Extent>>, ScanError> {
+            self.0.extents(sections)
         }
-        fn estimated_counts(&self) -> PerTable<u64> {
-            self.0.estimated_counts()
+        fn estimated_rows(&self, section: SectionId) -> u64 {
+            self.0.estimated_rows(section)
         }
     }
 
@@ -260,7 +260,7 @@ fn snapshot_creation_stops_scanning_for_invalid_blobs_after_a_write_error() {
 
 #[test]
 fn snapshot_creation_returns_an_error_if_a_thread_panics_while_scanning_a_table() {
-    use snapshot_format::{PerTable, SectionId};
+    use snapshot_format::SectionId;
     use snapshot_store::{Extent, KeyRange, RowCursor, TableView, create_versioned};
 
     /// A database whose scans of these sections panic.
@@ -272,21 +272,17 @@ fn snapshot_creation_returns_an_error_if_a_thread_panics_while_scanning_a_table(
         }
         fn scan<'a>(
             &'a self,
-            table: Table,
+            section: SectionId,
             range: &KeyRange,
         ) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
-            assert!(!self.1.contains(&SectionId::Table(table)), "injected");
-            self.0.scan(table, range)
+            assert!(!self.1.contains(&section), "injected");
+            self.0.scan(section, range)
         }
-        fn scan_aggregate<'a>(&'a self) -> Result<Box<dyn RowCursor + 'a>, ScanError> {
-            assert!(!self.1.contains(&SectionId::Marks), "injected");
-            self.0.scan_aggregate()
+        fn extents(&self, sections: &[SectionId]) -> Result<Vec<Vec<Extent>>, ScanError> {
+            self.0.extents(sections)
         }
-        fn extents(&self) -> Result<PerTable<Vec<Extent>>, ScanError> {
-            self.0.extents()
-        }
-        fn estimated_counts(&self) -> PerTable<u64> {
-            self.0.estimated_counts()
+        fn estimated_rows(&self, section: SectionId) -> u64 {
+            self.0.estimated_rows(section)
         }
     }
 

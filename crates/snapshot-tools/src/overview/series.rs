@@ -29,8 +29,8 @@ pub fn growth(series: &[&Overview]) -> Vec<Check> {
         let elapsed_epochs = to.0 - from.0;
         let max_factor = MAX_FACTOR_PER_EPOCH.pow(elapsed_epochs.min(MAX_COMPOUNDED_EPOCHS));
         for table in Table::ALL {
-            let old_rows = before.tables[table].rows;
-            let new_rows = after.tables[table].rows;
+            let old_rows = before.tables.base[table].rows;
+            let new_rows = after.tables.base[table].rows;
             let smaller = old_rows.min(new_rows);
             let larger = old_rows.max(new_rows);
             if larger >= MIN_CHECKED_ROWS && larger > smaller.saturating_mul(max_factor) {

@@ -68,7 +68,7 @@ fn find_saved_boundary(db: &Path, epoch: Epoch) -> Option<SavedBoundary> {
 /// ignored here, because the command reports them when it reads all rows.
 fn has_later_row(database: &Database, epoch: Epoch) -> bool {
     for table in Table::ALL {
-        let Ok(mut rows) = database.scan(table, &KeyRange::default()) else {
+        let Ok(mut rows) = database.scan(table.into(), &KeyRange::default()) else {
             continue;
         };
         for _ in 0..SAMPLED_ROWS {
