@@ -337,6 +337,8 @@ fn node_config_parser_accepts_unusual_yaml_syntax() {
         sui.clone(),
         format!("name: 'Z\u{fc}rich'#a\nports: [1]#b\n{sui}"),
         format!("storage_path: relative\n{sui}"),
+        format!("{sui}  wallet_config:\n    path: /sui.yaml\n    active_env: testnet\n"),
+        format!("{sui}  additional_rpc_endpoints: null\nprotocol_key_pair: SECRET\n"),
         format!("{sui}  additional_rpc_endpoints: [\n'127.0.0.1:9', '', SECRET,\n]\n"),
         format!("{sui}  additional_rpc_endpoints:\n# {}\n", "[".repeat(2000)),
         format!(
