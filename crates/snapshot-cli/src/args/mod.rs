@@ -1,6 +1,5 @@
 //! Options that several commands share. The options of a single command are in its file.
 
-pub(crate) mod decimal;
 pub(crate) mod short_help;
 
 use std::num::NonZeroUsize;

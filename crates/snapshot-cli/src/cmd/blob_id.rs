@@ -6,6 +6,7 @@ mod checkpoint;
 use std::io::Read as _;
 
 use clap::{Args, ValueHint};
+use num_bigint::BigUint;
 use serde::Serialize;
 use serde_json::json;
 use snapshot_file::compression::Transport;
@@ -13,7 +14,6 @@ use snapshot_format::{BlobId, Framing};
 use snapshot_trust::{BlobMetadata, RootHash, ShardCount};
 
 use crate::advice::file_kind::FileKind;
-use crate::args::decimal;
 use crate::args::short_help::ShortHelp as _;
 use crate::error::{CliError, Result, with_exit_codes};
 use crate::input::{Blob, Bytes, InputPath, shards};
@@ -94,7 +94,7 @@ pub(crate) fn run(args: &BlobIdArgs, out: &mut Output) -> Result<()> {
                 FileReport {
                     path,
                     blob_id: Some(blob_id),
-                    decimal: Some(decimal::print(&blob_id)),
+                    decimal: Some(BigUint::from_bytes_le(blob_id.as_bytes()).to_string()),
                     root_hash: Some(*metadata.root_hash()),
                     size: Some(metadata.length()),
                     error: None,
