@@ -73,3 +73,18 @@ pub(crate) fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     };
     Some(content)
 }
+
+/// Whether a `decoded` response is not text. No message quotes such a response: it is unreadable,
+/// and may have a secret in a form that is not recognized, such as UTF-16 without a byte order mark.
+pub(crate) fn is_binary(decoded: &str) -> bool {
+    // A response may be cut off inside a character, which then decodes as invalid.
+    let text = decoded
+        .strip_suffix(char::REPLACEMENT_CHARACTER)
+        .unwrap_or(decoded);
+    let has_invalid_bytes = text.contains(char::REPLACEMENT_CHARACTER);
+    // A message in Latin-1 has a few invalid bytes, but is still readable.
+    let is_mostly_ascii = text.chars().filter(char::is_ascii).count() * 2 > text.chars().count();
+
+    let has_controls = text.contains(|c: char| c.is_control() && !c.is_whitespace());
+    has_controls || (has_invalid_bytes && !is_mostly_ascii)
+}

@@ -1,7 +1,6 @@
 //! Reads and writes this crate's JSON documents, such as certificates and committees.
 
-use std::borrow::Cow;
-
+use encoding_rs::UTF_8;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -51,27 +50,8 @@ pub(crate) fn read<T: DeserializeOwned>(
     if document.len() > MAX_DOCUMENT {
         return Err(DocumentError::TooLong);
     }
-    serde_json::from_slice(&plain_text(document))
-        .map_err(|source| DocumentError::Json { expected, source })
-}
-
-/// Converts a document to UTF-8 without a byte order mark. Editors on Windows put such a mark
-/// before the text, and PowerShell writes UTF-16. Bytes that are not text stay as they are.
-#[must_use]
-pub fn plain_text(document: &[u8]) -> Cow<'_, [u8]> {
-    let (utf16_bytes, to_code_unit): (_, fn([u8; 2]) -> u16) = match document {
-        // The byte order marks of UTF-8, UTF-16LE and UTF-16BE.
-        [0xef, 0xbb, 0xbf, text @ ..] => return text.into(),
-        [0xff, 0xfe, text @ ..] => (text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => (text, u16::from_be_bytes),
-        _ => return document.into(),
-    };
-
-    let (byte_pairs, odd_byte) = utf16_bytes.as_chunks();
-    let code_units = byte_pairs.iter().copied().map(to_code_unit);
-    let text: Result<String, _> = char::decode_utf16(code_units).collect();
-    match text {
-        Ok(text) if odd_byte.is_empty() => text.into_bytes().into(),
-        _ => document.into(),
-    }
+    // Editors on Windows put a byte order mark before the text, and PowerShell writes UTF-16.
+    // `decode` follows that mark, and removes it.
+    let (text, ..) = UTF_8.decode(document);
+    serde_json::from_str(&text).map_err(|source| DocumentError::Json { expected, source })
 }

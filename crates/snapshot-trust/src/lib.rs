@@ -72,7 +72,7 @@ pub use certificate::{
     Attestation, Certificate, CertificateError, InvalidBlobsCertificate, KeyedSignature,
 };
 pub use committee::{Committee, CommitteeError, Member, Threshold, ThresholdError};
-pub use document::{DocumentError, MAX_DOCUMENT, plain_text};
+pub use document::{DocumentError, MAX_DOCUMENT};
 #[cfg(feature = "bls")]
 pub use judge::{
     Alarm, BadSignature, InvalidBlobsTally, JudgeError, Support, Tally, judge, judge_invalid_blobs,

@@ -1,10 +1,10 @@
 //! Recognizes a web page or a message that a server sent in place of a file, and quotes its start
 //! for an error message.
 
-use snapshot_trust::plain_text;
+use encoding_rs::UTF_8;
 
 use super::error::{Asked, SourceError};
-use crate::markup::unescaped;
+use crate::markup::{is_binary, unescaped};
 
 /// The maximum number of characters that an error message quotes.
 const MAX_EXCERPT_CHARS: usize = 120;
@@ -17,8 +17,7 @@ const JSON_FIELDS: [&str; 2] = ["\"statement\"", "\"format\""];
 
 /// The first words of a web page that starts with `beginning`. `None` if that is not a web page.
 pub(crate) fn web_page_excerpt(beginning: &[u8]) -> Option<String> {
-    let text = plain_text(beginning);
-    let text = String::from_utf8_lossy(&text);
+    let (text, ..) = UTF_8.decode(beginning);
     let text = text.trim_start();
 
     let lower = text.to_ascii_lowercase();
@@ -61,8 +60,7 @@ fn skip_tag(html: &str) -> Option<&str> {
 /// Fails if the content of the file `name` is plain text, such as the message of a web filter. The
 /// files of a store are binary or JSON.
 pub(crate) fn refuse_text(name: &str, file: &[u8]) -> Result<(), SourceError> {
-    let text = plain_text(file);
-    let text = String::from_utf8_lossy(&text);
+    let (text, ..) = UTF_8.decode(file);
     let is_store_json = JSON_FIELDS.iter().any(|field| text.contains(field));
     if is_binary(&text) || is_store_json || text.trim().is_empty() {
         return Ok(());
@@ -76,22 +74,20 @@ pub(crate) fn refuse_text(name: &str, file: &[u8]) -> Result<(), SourceError> {
 /// Decodes the `body` of an error response, which may be truncated. Returns an empty string if the
 /// body is binary.
 pub(crate) fn text_of(body: &[u8]) -> String {
-    let body = plain_text(body);
-    // `plain_text` converts UTF-16 only if it has a byte order mark. Without that mark, removing
-    // the zero bytes makes its ASCII characters readable.
-    let text = String::from_utf8_lossy(&body).replace('\0', "");
-    if str::from_utf8(&body).is_err() && is_binary(&text) {
+    let (text, ..) = UTF_8.decode(body);
+    if is_binary(&text) {
         return String::new();
     }
     text.trim().to_owned()
 }
 
-fn is_binary(text: &str) -> bool {
-    text.contains(|c: char| c.is_control() && !c.is_whitespace())
-}
-
-/// The start of `text` on one line, with escapes such as `&amp;` decoded.
+/// The start of `text` on one line, with escapes such as `&amp;` decoded. It is empty if `text` is
+/// binary.
 pub(super) fn excerpt(text: &str) -> String {
+    if is_binary(text) {
+        return String::new();
+    }
+
     let text = unescaped(text);
     let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
     let start: String = text.chars().take(MAX_EXCERPT_CHARS).collect();

@@ -190,3 +190,12 @@ fn read_catalog_follows_at_most_ten_redirects() {
     let error = read_after(11).expect_err("not followed").to_string();
     assert!(error.contains("more than 10 redirects"), "{error}");
 }
+
+#[test]
+fn catalog_with_a_byte_that_is_not_text_is_rejected() {
+    let empty = Catalog::default().to_json();
+    let with_note = |note: &[u8]| [b"{\"note\": \"", note, b"\",", &empty[1..]].concat();
+
+    Catalog::from_json(&with_note("Zo\u{eb}".as_bytes())).expect("a catalog");
+    Catalog::from_json(&with_note(b"Zo\xeb")).expect_err("corrupt");
+}

@@ -8,6 +8,9 @@ use snapshot_file::Progress;
 use snapshot_transport::read_catalog;
 use test_support::scripted::{Answer, Scripted};
 
+use crate::publish::common::Sample;
+use crate::publish::program::publish_command;
+
 /// The error for a store that refuses each request with these `headers` and this `body`.
 fn error_for(headers: &'static str, body: impl Into<Vec<u8>>) -> String {
     let body = body.into();
@@ -33,7 +36,6 @@ fn server_error_message_is_shown_even_if_it_is_compressed_escaped_or_utf16() {
     for (headers, body) in [
         ("Content-Encoding: gzip\r\n", gzip.finish().unwrap()),
         ("", utf16(&with_mark)),
-        ("", utf16(&xml)),
         ("", with_mark.into()),
         ("", [xml.as_bytes(), b"<!-- Latin-1: \xe9 -->"].concat()),
         ("", document("<![CDATA[it's private]]>").into()),
@@ -43,8 +45,30 @@ fn server_error_message_is_shown_even_if_it_is_compressed_escaped_or_utf16() {
         assert!(error.ends_with(r#"json: "No: it's private""#), "{error}");
     }
 
-    let binary = error_for("", *b"\x89PNG\r\n\x1a\n");
-    assert!(binary.ends_with("409 for catalog.json"), "{binary}");
+    // Without a byte order mark, UTF-16 is not recognized as text.
+    let unmarked: Vec<u8> = utf16(&xml);
+    for binary in [
+        &unmarked[..],
+        b"\x89PNG\r\n\x1a\n",
+        b"\x08\x03no",
+        b"\xff\xfe\x41\xd8\x93\x7c",
+        b"\xff\x93\x80",
+    ] {
+        let error = error_for("", binary);
+        assert!(error.ends_with("409 for catalog.json"), "{error}");
+    }
+}
+
+#[test]
+fn bucket_error_does_not_quote_an_answer_that_is_not_text() {
+    let utf16 = || "denied".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let server = Scripted::start(move |_| Answer(403, String::new(), utf16()));
+    let dir = tempfile::tempdir().unwrap();
+    let sample = Sample::new(dir.path(), 1000, 1);
+
+    let output = publish_command(&sample.path, 7, "s3://bucket", &server.host).output();
+    let error = String::from_utf8(output.unwrap().stderr).unwrap();
+    assert!(error.contains("403 Forbidden (with the"), "{error}");
 }
 
 #[test]

@@ -1,29 +1,29 @@
 //! Tests that documents are read however a program saved their text.
 
-use snapshot_trust::plain_text;
+use snapshot_format::Epoch;
+use snapshot_trust::{Committee, Member, Network, SecretKey, Signer as _};
 
 #[test]
-fn text_input_with_a_byte_order_mark_is_converted_to_plain_utf8() {
-    let text = "{\"name\": \"Zo\u{eb} \u{1f980}\"}\r\n";
+fn document_with_a_byte_order_mark_is_read_as_utf8_or_utf16() {
+    let key = SecretKey::from_key_file(b"BBlm7tRefoPuaKoVoxVtnUBBDCfy+BGPREM8B6oSkOEj");
+    let member = Member {
+        name: "Zo\u{eb} \u{1f980}".to_owned(),
+        public_key: key.expect("a key").public_key(),
+        weight: 10,
+    };
+    let committee = Committee::new(Network::MAINNET, Epoch(7), 10, vec![member]);
+    let committee = committee.expect("a committee");
+
+    let text = serde_json::to_string(&committee).expect("JSON") + "\r\n";
     let with_mark = format!("\u{feff}{text}");
-    let little: Vec<u8> = with_mark
-        .encode_utf16()
-        .flat_map(u16::to_le_bytes)
-        .collect();
-    let big: Vec<u8> = with_mark
-        .encode_utf16()
-        .flat_map(u16::to_be_bytes)
-        .collect();
+    let utf16 = || with_mark.encode_utf16();
+    let little: Vec<u8> = utf16().flat_map(u16::to_le_bytes).collect();
+    let big: Vec<u8> = utf16().flat_map(u16::to_be_bytes).collect();
     for saved in [text.as_bytes(), with_mark.as_bytes(), &little, &big] {
-        assert_eq!(&*plain_text(saved), text.as_bytes(), "{saved:x?}");
+        let read = Committee::from_json(saved).expect("a committee");
+        assert_eq!(read, committee, "{saved:x?}");
     }
-    for other in [
-        &b""[..],
-        b"\xff",
-        b"\xff\xfe{",
-        b"\xff\xfe\x00\xd8{\0",
-        b"\x28\xb5\x2f\xfd",
-    ] {
-        assert_eq!(&*plain_text(other), other);
-    }
+
+    let truncated = &little[..little.len() - 1];
+    assert!(Committee::from_json(truncated).is_err());
 }

@@ -8,10 +8,9 @@ use std::path::{Path, PathBuf};
 use std::slice;
 
 use clap::{Args, ValueHint};
+use encoding_rs::UTF_8;
 use snapshot_format::InvalidBlobs;
-use snapshot_trust::{
-    Attestation, Certificate, InvalidBlobsCertificate, KeyedSignature, plain_text,
-};
+use snapshot_trust::{Attestation, Certificate, InvalidBlobsCertificate, KeyedSignature};
 
 use super::documents::{LIST_CERTIFICATE, SNAPSHOT_CERTIFICATE, read_document, unusable};
 use super::requirement::{RequiredBlob, list_mismatch, shards_of};
@@ -102,7 +101,8 @@ impl CertificateArgs {
 /// Rejects an *attestation*: the signed statement of one node, which also parses as a certificate.
 fn reject_attestation(path: &Path) -> Result<()> {
     let document = read_document(path, FileKind::Certificate)?;
-    if serde_json::from_slice::<Attestation>(&plain_text(&document)).is_err() {
+    let (text, ..) = UTF_8.decode(&document);
+    if serde_json::from_str::<Attestation>(&text).is_err() {
         return Ok(());
     }
 
