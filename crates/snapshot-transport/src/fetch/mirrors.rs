@@ -444,7 +444,7 @@ impl<'a> Mirrors<'a> {
         let text = match &mut reason {
             SourceError::WebPage { words, .. } => Some(words),
             SourceError::Answer { got, .. } => Some(got),
-            SourceError::Declined { reason, .. } => Some(reason),
+            SourceError::Status { reason, .. } => reason.as_mut(),
             SourceError::Wrong(message) => Some(message),
             _ => None,
         };
@@ -494,9 +494,7 @@ impl Backoff {
         self.failures += 1;
 
         let requested = match error {
-            SourceError::Status { retry_after, .. } | SourceError::Declined { retry_after, .. } => {
-                retry_after.unwrap_or_default()
-            }
+            SourceError::Status { retry_after, .. } => retry_after.unwrap_or_default(),
             _ => Duration::ZERO,
         };
         Some(pause.max(requested.min(MAX_RETRY_AFTER)))

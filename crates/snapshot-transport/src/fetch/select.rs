@@ -226,11 +226,11 @@ impl Mirrors<'_> {
                 Ok(true) => files_by_source[index] = Some(files.clone()),
                 // A source without a catalog may be an aggregator. Report this error, which is more
                 // useful than the missing catalog.
-                Err(
-                    error @ (SourceError::Status { .. }
-                    | SourceError::Declined { .. }
-                    | SourceError::Answer { .. }),
-                ) if has_no_catalog => self.give_up_on(index, error),
+                Err(error @ (SourceError::Status { .. } | SourceError::Answer { .. }))
+                    if has_no_catalog =>
+                {
+                    self.give_up_on(index, error)
+                }
                 _ => {}
             }
         }
