@@ -2,7 +2,8 @@
 //!
 //! reqwest's default resolver spawns a thread for each concurrent lookup, and panics if it cannot.
 //! glibc reserves 64 MiB of address space for each thread, so looking up many hosts at once would
-//! exceed a `ulimit -v`.
+//! exceed a `ulimit -v`. With a fixed limit on its threads, a few hanging lookups would block all
+//! others.
 
 use std::collections::VecDeque;
 use std::net::ToSocketAddrs as _;
