@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::Write as _;
 use std::num::NonZeroUsize;
-use std::path::Path;
 
 use snapshot_file::Progress;
 use snapshot_file::publish::Replace;
@@ -13,13 +12,14 @@ use snapshot_format::{
 };
 use snapshot_transport::{
     CATALOG, Catalog, DirectoryStore, Event, FetchError, FetchedInvalidBlobs, Files as Names,
-    Options, Proof, StoreError, fetch_invalid_blobs, foreign_blobs, prune, publish_invalid_blobs,
+    Options, Proof, StoreError, fetch_invalid_blobs, foreign_blobs, prune, publish, publish_with,
 };
 use snapshot_trust::{InvalidBlobsCertificate, InvalidBlobsStatement, SecretKey};
 use test_support::rows;
 use test_support::rows::counts_v1;
 
 use crate::options;
+use crate::publish::common::{NO_REPLACE, Sample, with_list};
 use crate::server::{Fault, Files, Server};
 use crate::snapshots::{EVENT, header, made};
 
@@ -166,14 +166,21 @@ fn invalid_blob_list_is_published_once_and_pruned_with_its_snapshot() {
     let progress = Progress::new();
     let store = DirectoryStore::open(dir.path().to_path_buf(), &progress).expect("a store");
     let (refuse, names) = (Replace::Refuse, Names::of(EPOCH));
+    let sample = Sample::new(dir.path(), 1000, 1);
+    let parcel = sample.parcel(EPOCH.0);
+    publish(&store, &parcel, NO_REPLACE).expect("published");
+    let without_list = read(CATALOG);
+
     let publish = |list: &InvalidBlobs, certificate: Option<&_>, replace, dry_run| {
         let options = Options { replace, dry_run };
-        let sent = publish_invalid_blobs(&store, list, certificate, options)?;
+        let mut enclosures = with_list(list);
+        enclosures.list_certificate = certificate;
+        let sent = publish_with(&store, &parcel, enclosures, options)?.sent;
         Ok::<_, StoreError>(sent.into_iter().map(|sent| sent.name).collect::<Vec<_>>())
     };
     let one = list(1);
     let planned = publish(&one, None, refuse, true).expect("planned");
-    assert_eq!(read(CATALOG), None);
+    assert_eq!(read(CATALOG), without_list);
     let sent = publish(&one, None, refuse, false).expect("sent");
     assert_eq!(sent, [names.list.as_str(), CATALOG]);
     assert_eq!(sent, planned);
@@ -203,25 +210,10 @@ fn invalid_blob_list_is_published_once_and_pruned_with_its_snapshot() {
     assert_eq!(sent, [names.list.as_str()]);
     assert_eq!(read(&names.list), Some(two.encode()));
 
-    // Later snapshots make this one old.
-    put_snapshots(dir.path());
+    // A later snapshot with a list makes this one old.
+    let later = InvalidBlobs::new(Epoch(10), Vec::new()).expect("a list");
+    publish_with(&store, &sample.parcel(10), with_list(&later), NO_REPLACE).expect("published");
     let pruned = prune(&store, NonZeroUsize::MIN, false).expect("pruned");
     assert!(pruned.removed[&EPOCH].contains(&names.list), "{pruned:?}");
     assert_eq!(read(&names.list), None);
-}
-
-/// Writes the snapshots of the tests to a store, the one of epoch 9 as that of epoch 10.
-fn put_snapshots(root: &Path) {
-    let made = made();
-    for (name, bytes) in &made.files {
-        let name = name.replace("9/", "10/").replace("epoch_9", "epoch_10");
-        let mut bytes = bytes.clone();
-        if name == CATALOG {
-            let text = String::from_utf8(bytes).expect("JSON");
-            bytes = text.replace("\"epoch\": 9", "\"epoch\": 10").into_bytes();
-        }
-        let path = root.join(name);
-        fs::create_dir_all(path.parent().expect("a store")).expect("created");
-        fs::write(path, bytes).expect("written");
-    }
 }

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use snapshot_file::publish::Replace;
 use snapshot_file::{Progress, encode_blob};
-use snapshot_format::Epoch;
-use snapshot_transport::{CATALOG, Catalog, DirectoryStore, Files, Options, Parcel};
+use snapshot_format::{Epoch, InvalidBlobs};
+use snapshot_transport::{CATALOG, Catalog, DirectoryStore, Enclosures, Files, Options, Parcel};
 use snapshot_trust::{BlobMetadata, ShardCount};
 
 /// Options to publish without replacing anything.
@@ -22,6 +22,13 @@ pub(crate) const NO_REPLACE: Options = Options {
 pub(crate) fn empty_store(root: PathBuf, progress: &Progress) -> DirectoryStore<'_> {
     fs::create_dir(&root).expect("created");
     DirectoryStore::open(root, progress).expect("a store")
+}
+
+/// The argument for `publish_with` that adds `list`.
+pub(crate) fn with_list(list: &InvalidBlobs) -> Enclosures<'_> {
+    let mut enclosures = Enclosures::default();
+    enclosures.list = Some(list);
+    enclosures
 }
 
 /// A file with its blob metadata for 100 shards. Stores do not care whether it is a snapshot.

@@ -10,10 +10,10 @@ use snapshot_file::publish::Replace;
 use snapshot_format::{Epoch, InvalidBlobs};
 use snapshot_transport::{
     Catalog, DirectoryStore, Files, Options, Snapshot, Store, StoreError, prune, publish,
-    publish_invalid_blobs,
+    publish_with,
 };
 
-use super::common::{NO_REPLACE, Sample, assert_complete, empty_store};
+use super::common::{NO_REPLACE, Sample, assert_complete, empty_store, with_list};
 
 /// A store that does `left` more operations, and then fails.
 struct Failing<'a> {
@@ -134,9 +134,8 @@ fn publish_removes_the_invalid_blob_list_of_a_replaced_snapshot() {
     let [first, second] = [1, 2].map(|seed| Sample::new(dir.path(), 1000, seed));
     let progress = Progress::new();
     let store = empty_store(dir.path().join("store"), &progress);
-    publish(&store, &first.parcel(1), NO_REPLACE).expect("published");
     let list = InvalidBlobs::new(Epoch(1), Vec::new()).expect("a list");
-    publish_invalid_blobs(&store, &list, None, NO_REPLACE).expect("published");
+    publish_with(&store, &first.parcel(1), with_list(&list), NO_REPLACE).expect("published");
     let name = Files::of(Epoch(1)).list;
     let is_there = || store.read(&name, usize::MAX).expect("read").is_some();
     publish(&store, &first.parcel(1), NO_REPLACE).expect("published again");
