@@ -1,8 +1,7 @@
 //! Builds a snapshot's list of invalid blobs from a node's tables. `docs/format.md` specifies the
 //! list ("The list of invalid blobs"), and has the requirements that are cited as `SF-n`.
 //!
-//! A *complete* list has every blob that was found invalid before the snapshot (SF-119). A
-//! *partial* list has only the invalid blobs with a certified object in the snapshot (SF-110).
+//! A *complete* list has every blob that was found invalid before the snapshot (SF-119).
 //!
 //! All nodes build the same list, even after they have passed the epoch boundary:
 //!
@@ -36,14 +35,6 @@ const BLOBS_PER_PASS: usize = 1 << 17;
 const SCANNING_MARKS: Stage = Stage {
     name: "looking for invalid blobs",
     unit: Unit::Rows,
-};
-const SCANNING_OBJECTS: Stage = Stage {
-    name: "looking for their objects",
-    unit: Unit::Rows,
-};
-const SCANNING_SNAPSHOT: Stage = Stage {
-    name: "looking for their objects",
-    unit: Unit::Bytes,
 };
 
 /// The total of a stage whose amount of work is not known.

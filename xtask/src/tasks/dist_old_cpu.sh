@@ -82,7 +82,7 @@ emulated bootstrap --peer store --db db
 ./native --quiet restore a.bin --db other > output 2>&1
 emulated restore a.bin --db other --replace-tables
 emulated check other
-emulated invalid-blobs db --all --snapshot a.bin -o list
+emulated invalid-blobs db --snapshot a.bin -o list
 emulated bench db --epoch 11 --zstd-levels 1 --skip-bulk-load
 emulated create db --epoch 11 --format-version 2 -o created.bin.zst
 ./native -q digest created.bin.zst a.bin > output

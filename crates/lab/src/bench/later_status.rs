@@ -51,9 +51,7 @@ impl Bench {
         );
         let read = run_with_cold_snapshot()?.disk_mib;
 
-        let list = Task::Program(format!(
-            "invalid-blobs {DB} --all --epoch={EPOCH} -o {OUTPUT}"
-        ));
+        let list = Task::Program(format!("invalid-blobs {DB} --epoch={EPOCH} -o {OUTPUT}"));
         let tasks = [status, list];
         let [idle, idle_list] = self.compare(DB, &tasks)?;
         let wal_mib = self.mib_or_default(self.wal_mib);

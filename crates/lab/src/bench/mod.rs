@@ -250,7 +250,7 @@ impl List {
     fn of(db: &str) -> Result<Self> {
         let path = format!("{db}.invalid-blobs");
         if !fs::exists(&path)? {
-            let arguments = format!("invalid-blobs {db} --all --epoch={EPOCH} -o {path}");
+            let arguments = format!("invalid-blobs {db} --epoch={EPOCH} -o {path}");
             Task::Program(arguments).run_in_child()?;
         }
 

@@ -53,7 +53,7 @@ impl Bench {
             (
                 "invalid-blobs",
                 db,
-                format!("{db} --all --epoch={EPOCH} -o {OUTPUT}"),
+                format!("{db} --epoch={EPOCH} -o {OUTPUT}"),
             ),
             ("verify", snapshot, snapshot.clone()),
             ("diff", snapshot, format!("{snapshot} {snapshot}")),
@@ -97,7 +97,7 @@ impl Bench {
         let on_both = |name, options| {
             databases.map(|db| Task::Program(format!("{name} {db} --epoch={EPOCH} {options}")))
         };
-        let list_options = format!("--all -o {OUTPUT}");
+        let list_options = format!("-o {OUTPUT}");
         for (command, input, tasks) in [
             ("restore --replace-tables", snapshot, databases.map(replace)),
             ("check", many_shards, on_both("check", "--scratch-dir .")),

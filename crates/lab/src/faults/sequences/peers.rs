@@ -75,7 +75,7 @@ impl Network {
         let publish = |file: &str, store: &str| {
             let mut arguments = format!("publish {file} --n-shards 10 --to {store}");
             if !version.has_marks() {
-                let list = format!("invalid-blobs db --all --snapshot {file} -o {store}.list");
+                let list = format!("invalid-blobs db --snapshot {file} -o {store}.list");
                 run(&fixtures.blob_snapshot, &list)?;
                 arguments += &format!(" --invalid-blobs {store}.list");
             }

@@ -94,15 +94,17 @@ fn restore_of_format_version_2_warns_that_it_ignores_a_given_list_of_invalid_blo
 fn restore_of_format_version_1_warns_unless_given_a_complete_list_of_invalid_blobs() {
     let dir = snapshots();
     let succeed = |line: &str| command(dir.path(), line).exits(0);
-    succeed("invalid-blobs checkpoint_epoch_11 -o partial");
-    succeed("invalid-blobs checkpoint_epoch_11 --all -o complete");
+    let partial = InvalidBlobs::new(Epoch(11), Vec::new()).expect("a list");
+    fs::write(dir.path().join("partial"), partial.encode()).expect("written");
+    succeed("invalid-blobs checkpoint_epoch_11 -o complete");
     for line in [
         "restore v1.bin --db a",
         "restore v1.bin --db b --invalid-blobs partial",
     ] {
         let stderr = succeed(line).stderr;
         assert!(
-            stderr.contains("once format version 2 is active") && stderr.contains(" --all "),
+            stderr.contains("once format version 2 is active")
+                && stderr.contains(" invalid-blobs "),
             "{stderr}"
         );
     }
