@@ -159,7 +159,7 @@ fn fingerprint_has_the_file_digests_of_both_framings() {
     assert_eq!(of_db, of_file);
     assert_eq!(of_file.1, Some(counted_digest()));
     let sealed = run(blob_snapshot()
-        .args(["digest", "--files"])
+        .args(["digest", "--files", "--framing=sealed"])
         .arg(&db)
         .args(&cursor))
     .exits(0);

@@ -156,13 +156,13 @@ fn comparison_commands_give_the_same_answer_for_a_checkpoint_and_for_its_snapsho
 }
 
 #[test]
-fn digest_uses_sealed_framing_for_a_checkpoint_by_default_or_when_asked_to() {
+fn digest_uses_sealed_framing_for_a_checkpoint_next_to_a_sealed_file_or_when_asked_to() {
     let dir = temp_dir();
     create_node(dir.path(), "base");
     let dir = &dir.path().join("base");
 
     for rest in [
-        "--files",
+        "--files sealed",
         "--files counted sealed",
         "--files counted --framing sealed",
         "--files counted --next-event-index 0",
@@ -207,9 +207,12 @@ fn digest_compares_rows_instead_of_file_digests_if_a_database_is_not_a_checkpoin
     host.run("digest --files copy node.bin")
         .refused(1, &["the rows of epoch 6 differ"]);
 
-    // A node that was stopped at another event has other rows without a fault.
+    // Nodes that were stopped at another event have other rows without a fault.
     host.unpack("behind", "stopped");
-    let stderr = host.run("digest --files stopped node.bin").exits(0).stderr;
+    host.unpack("behind", "stopped-too");
+    host.copy_snapshot_to("other.bin");
+    let two_pairs = "digest --files stopped stopped-too node.bin other.bin";
+    let stderr = host.run(two_pairs).exits(0).stderr;
     assert!(stderr.contains("warning"), "{stderr}");
     host.copy_database("stopped", "checkpoint_epoch_6");
     host.run("digest --files checkpoint_epoch_6 node.bin")

@@ -120,7 +120,7 @@ impl Ambiguous {
                 // If the verdict needs this file, the comparison retries and reports the error.
                 let _ = node
                     .update(epoch, &shards, out)
-                    .and_then(|()| node.add_sha256(epoch));
+                    .and_then(|()| node.add_reference_values(epoch, out));
             }
         }
     }
