@@ -16,6 +16,8 @@ mod hints;
 mod incomplete_history;
 mod limits;
 #[cfg(feature = "database")]
+mod linked_checkpoints;
+#[cfg(feature = "database")]
 mod locked_databases;
 #[cfg(feature = "database")]
 mod lost_writes;
