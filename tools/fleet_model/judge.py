@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from dataclasses import dataclass
 from typing import Any
@@ -123,7 +124,11 @@ class Judge:
 
     def reported_restore(self, who: Operator, report: dict[str, Any]) -> None:
         restored = who.database.restored
-        says_repaired = report["status"] == "pending" and report["epoch"] is None
+        # A restore without a complete list leaves the node `unchecked` instead of `pending`.
+        record = who.database.record
+        lacks_marks = record is not None and json.loads(record)["lacks_marks"]
+        expected = "unchecked" if lacks_marks else "pending"
+        says_repaired = report["status"] == expected and report["epoch"] is None
         if restored is None:
             self.require(not says_repaired, Rule.RESTORE_MISREPORTED, who, "it is not restored")
         elif restored is who.database.newest and restored.epoch == self.network.epoch:

@@ -422,7 +422,7 @@ mod release_0_3 {
     }
 
     #[test]
-    fn status_verdict_is_pending_for_a_database_restored_by_an_earlier_release() {
+    fn status_knows_that_an_earlier_release_restored_a_database_without_its_marks() {
         let dir = stored_by(RELEASE);
         let db = dir.path().join("restored/db");
         let record = snapshot_file::RestoreRecord::read(&db).expect("valid");
@@ -440,7 +440,8 @@ mod release_0_3 {
         );
         fs::write(dir.path().join("node.yaml"), config).expect("written");
         let status = command(dir.path(), "status --config node.yaml --state state --json");
-        assert_eq!(status.exits(0).json()["status"], "pending");
+        let problems = status.exits(3).json()["problems"].to_string();
+        assert!(problems.contains("may lack marks"), "{problems}");
     }
 }
 

@@ -4,11 +4,14 @@ use std::fs;
 use std::process::Command;
 
 use serde_json::{Value, json};
+use snapshot_format::{Epoch, InvalidBlobs};
 
 use super::Node;
 use crate::support::{as_test_user, blob_snapshot, fixture_bytes, run, run_with_input};
 
 const PEERS: &str = "--peer b --peer c";
+/// Without this option, a restored node is unchecked whatever its rows are.
+const WITH_LIST: &str = "--invalid-blobs=11.invalid-blobs";
 const COPY: &str = "db/blob_info_snapshots/RESTORED_SNAPSHOT";
 
 impl Node {
@@ -17,6 +20,8 @@ impl Node {
         let node = Self::new();
         fs::remove_dir_all(node.dir().join("db")).expect("removed");
         node.write("v2.bin", fixture_bytes("counted-v2.bin"));
+        let list = InvalidBlobs::complete(Epoch(11), Vec::new()).expect("a list");
+        node.write("11.invalid-blobs", list.encode());
         node.publish("11.bin", "b");
         node.publish("11.bin", "c");
         node.write("reference", format!("11 {}", node.content("11.bin")));
@@ -25,7 +30,8 @@ impl Node {
 
     fn restored_from(file: &str) -> Self {
         let node = Self::before_restore();
-        node.run(&format!("restore {file} --db db")).exits(0);
+        node.run(&format!("restore {file} --db db {WITH_LIST}"))
+            .exits(0);
         node
     }
 
@@ -35,7 +41,7 @@ impl Node {
         let mut restore = blob_snapshot();
         restore
             .current_dir(node.dir())
-            .args(["restore", "-", "--db", "db"]);
+            .args(["restore", "-", "--db", "db", WITH_LIST]);
         run_with_input(&mut restore, bytes).exits(0);
         assert!(!node.dir().join(COPY).exists());
         node
@@ -47,13 +53,10 @@ impl Node {
         let report = self.is("pending", options);
         assert_eq!(report["problems"], json!([]), "{report}");
         assert_eq!(report["compared_epoch"], Value::Null, "{report}");
-        // These stores have no lists of invalid blobs.
+        // Some stores have no lists of invalid blobs.
         for warning in report["warnings"].as_array().expect("a list") {
             let text = warning.to_string();
-            assert!(
-                text.contains("complete list") || text.contains("a lost disk"),
-                "{text}"
-            );
+            assert!(text.contains("a lost disk"), "{text}");
         }
     }
 
@@ -114,7 +117,8 @@ fn status_verdict_is_pending_after_restoring_a_correct_snapshot_of_any_file_form
         let node = Node::before_restore();
         node.run("convert 11.bin -o other-framing.bin").exits(0);
         node.run("convert 11.bin -o compressed.bin.zst").exits(0);
-        node.run(&format!("restore {file} --db db")).exits(0);
+        node.run(&format!("restore {file} --db db {WITH_LIST}"))
+            .exits(0);
 
         let (_servers, chain) = node.serve(node.chain(11, &[(11, "11.bin")]));
         node.publish("wrong.bin", "liar");
@@ -242,7 +246,8 @@ fn status_compares_a_restored_node_with_digests_saved_from_a_deleted_reference_f
         ("11.bin", "pending"),
     ] {
         fs::remove_dir_all(node.dir().join("db")).expect("removed");
-        node.run(&format!("restore {file} --db db")).exits(0);
+        node.run(&format!("restore {file} --db db {WITH_LIST}"))
+            .exits(0);
         node.is(verdict, "--reference reference");
     }
 }
