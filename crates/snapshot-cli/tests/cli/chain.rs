@@ -2,6 +2,8 @@
 
 mod channel;
 #[cfg(feature = "database")]
+mod contradiction;
+#[cfg(feature = "database")]
 mod parameters;
 mod reasons;
 mod recorded;

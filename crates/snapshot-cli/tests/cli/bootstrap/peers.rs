@@ -285,7 +285,7 @@ fn bootstrap_prefers_the_snapshot_certified_on_chain_to_the_one_that_most_peers_
         "{options} --n-shards 10 --expect-blob-id={}",
         blob_id("wrong.bin")
     );
-    let stderr = bootstrap(path, "liar", &given).exits(0).stderr;
+    let stderr = bootstrap(path, "liar", &given).exits(1).stderr;
     assert!(stderr.contains("certified another snapshot"), "{stderr}");
 
     chain.describe(json!({ "fail": 3 }));
