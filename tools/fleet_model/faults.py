@@ -45,7 +45,7 @@ def change_tables(network: Network, who: Operator, change: Callable[[Table, Tabl
     changed = replace(truth, tables=[rows, *truth.tables[1:]], marks=marks)
     path.write_bytes(changed.encode())
     with network.untouched(who.db / SNAPSHOTS), network.untouched(who.db / "TABLES_ORIGIN"):
-        network.tool("restore", path, "--db", who.db, "--replace-tables")
+        network.tool("restore", path, "--db", who.db, "--replace-tables", *network.vouch_for(path))
         copies_of_record = list((who.db / SNAPSHOTS).glob("TABLES_ORIGIN-*"))
     # Unlike a real fault, this gives the column families new IDs. The copy of the last restore's
     # record is named after those IDs, and must still apply.

@@ -163,6 +163,11 @@ class Network:
             raise RuntimeError(f"{words} fails: {run.err}")
         return run.out
 
+    def vouch_for(self, path: Path) -> list[str]:
+        """The options with which `restore` replaces tables by the file, whatever its rows are."""
+        (report,) = json.loads(self.tool("digest", "--files", path))["inputs"]
+        return ["--expect-digest", report["digest"]]
+
     def blob_id_of_truth(self, epoch: int, version: int) -> str:
         path = self.root / f"truth-{epoch}-{version}.bin"
         path.write_bytes(replace(self.truth.snapshots[epoch], version=version).encode())

@@ -324,11 +324,12 @@ class Routine:
         return run, restore
 
     def restore_file(self, who: Operator, file: Snapshot) -> None:
-        """Replaces the tables with a file that nothing has verified, and starts the node."""
+        """Replaces the tables with a file that no other node confirms, and starts the node."""
         path = who.home / "at-hand.bin"
         path.write_bytes(file.encode())
         before = self.network.tables(who)
         words = ["restore", str(path), "--db", str(who.db), "--replace-tables"]
+        words += self.network.vouch_for(path)
         run = self.run(who, *words)
         if run.code:
             raise RuntimeError(f"{words} fails: {run.err}")

@@ -63,12 +63,14 @@ go_back() {
 
 test_repairs() {
     local repair=(bootstrap --db disk/db --peer disk/store --n-shards 10 --replace-tables)
-    local old_digest planned_backup backup
+    local old_digest file_digest planned_backup backup
     [ -e disk/db/CURRENT ] || unpack_database disk/db
     old_digest=$(content_digest disk/db)
     [ "$old_digest" != "$snapshot_digest" ] || fail "the database needs no repair"
 
-    planned_backup=$(run restore "$snapshot" --db disk/db --replace-tables --keep-old --dry-run --json | jq -r .previous_db)
+    file_digest=$(run digest --files "$snapshot" | cut -d ' ' -f 1)
+    planned_backup=$(run restore "$snapshot" --expect-digest "$file_digest" --db disk/db --replace-tables --keep-old --dry-run --json |
+        jq -r .previous_db)
     backup=$(run "${repair[@]}" --keep-old --json | jq -r .restore.previous_db)
     [ "$backup" = "$planned_backup" ] || fail "the dry run announced $planned_backup, but the database is in $backup"
     require_content "$snapshot_digest" "after the repair with --keep-old"

@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::support::expecting;
+
 fn fixture(name: &str) -> PathBuf {
     let fixtures = "../snapshot-store/tests/fixtures/node-b";
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(fixtures);
@@ -23,13 +25,18 @@ fn restore_does_not_reopen_the_lock_file_while_holding_the_lock() {
         String::from_utf8(output.stdout).expect("text")
     };
     let program = supervisor.with_file_name("blob-snapshot");
-    restore(&mut Command::new(&program), "sealed.bin", &[]);
+    restore(
+        &mut Command::new(&program),
+        "sealed.bin",
+        &["--without-cursor"],
+    );
 
     let mut watched = Command::new(supervisor);
     watched.args(["watch", "--below", "db/LOCK", "--"]);
     // This snapshot has an event cursor, so that `restore` has something to write.
     watched.arg(&program);
-    let printed = restore(&mut watched, "counted.bin", &["--replace-tables"]);
+    let proof = expecting(&fixture("counted.bin"));
+    let printed = restore(&mut watched, "counted.bin", &["--replace-tables", &proof]);
     let names: Vec<&str> = printed
         .lines()
         .filter_map(|line| line.split(' ').nth(1))

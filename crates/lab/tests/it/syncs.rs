@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::support::expecting;
 use crate::trace::{Call, FOLLOW, NODE, SNAPSHOT, SNAPSHOTS, blob_snapshot, calls, follow};
 
 const STAGING: &str = "node/.blob-snapshot-restore";
@@ -66,7 +67,11 @@ fn stopped_node(dir: &Path) -> PathBuf {
         .unwrap()
 }
 
-const REPAIR: &str = "restore s.bin --db node --replace-tables";
+/// The command line that repairs the [`stopped_node`] in `dir`.
+fn repair(dir: &Path) -> String {
+    let proof = expecting(&dir.join("s.bin"));
+    format!("restore s.bin {proof} --db node --replace-tables")
+}
 
 /// If a power failure tore the WAL after the switch, RocksDB would find tables that are newer than
 /// the damage, and refuse to open the database.
@@ -75,7 +80,7 @@ fn repair_syncs_the_wal_before_the_switch() {
     let dir = tempfile::tempdir().unwrap();
     let log = stopped_node(dir.path());
 
-    let calls = blob_snapshot(dir.path(), REPAIR);
+    let calls = blob_snapshot(dir.path(), &repair(dir.path()));
     assert_synced(before_naming(&calls, "node/CURRENT"), log);
 }
 
@@ -86,7 +91,7 @@ fn repair_makes_a_durable_backup_of_a_corrupt_wal_before_truncating_the_wal() {
     let file = fs::File::options().append(true).open(dir.path().join(&log));
     file.unwrap().write_all(b"torn").unwrap();
 
-    let line = format!("{REPAIR} --keep-old --wal-recovery point-in-time");
+    let line = repair(dir.path()) + " --keep-old --wal-recovery point-in-time";
     let calls = blob_snapshot(dir.path(), &line);
     let cuts = |call: &Call| call.name == "ftruncate" && call.path == log;
 
@@ -107,7 +112,7 @@ fn repair_syncs_its_new_files_to_disk_before_switching_to_the_new_tables() {
     stopped_node(dir.path());
     let staging = Path::new(STAGING);
 
-    let calls = blob_snapshot(dir.path(), REPAIR);
+    let calls = blob_snapshot(dir.path(), &repair(dir.path()));
     let calls = before_naming(&calls, "node/CURRENT");
     let moves_in = |call: &Call| {
         let name = call.path.file_name().unwrap_or_default().to_str().unwrap();
@@ -137,8 +142,11 @@ fn restore_switches_by_one_rename_and_then_syncs_the_directory() {
     let dir = tempfile::tempdir().unwrap();
     stopped_node(dir.path());
 
-    for (db, options) in [("new", ""), ("node", " --replace-tables")] {
-        let calls = blob_snapshot(dir.path(), &format!("restore s.bin --db {db}{options}"));
+    for (db, line) in [
+        ("new", "restore s.bin --db new"),
+        ("node", &repair(dir.path())),
+    ] {
+        let calls = blob_snapshot(dir.path(), line);
         let current = Path::new(db).join("CURRENT");
         let changes: Vec<_> = calls.iter().filter(|call| call.path == current).collect();
         assert!(

@@ -100,7 +100,7 @@ fn bootstrap_creates_a_database_from_a_mirror() {
     restore
         .arg("restore")
         .arg(fixture("sealed.bin"))
-        .arg("--db");
+        .args(["--without-cursor", "--db"]);
     run(restore.arg(dir.path().join("db"))).exits(0);
     run(&mut bootstrap(dir.path(), NEXT)).refused(3, &["already holds a database"]);
 }

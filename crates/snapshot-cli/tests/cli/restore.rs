@@ -3,6 +3,7 @@
 mod access;
 mod checks;
 mod cleanup;
+mod defaults;
 mod disk_space;
 mod newer_node;
 mod proofs;
@@ -24,13 +25,20 @@ use test_support::sweep;
 use crate::outputs::unwritable::{as_nobody, set_mode};
 use crate::support::databases::{database_with_wal, make_large_database};
 use crate::support::{
-    Numbers, Outcome, blob_snapshot, checkpoint, content_digest, counted_digest, cursor, fixture,
-    fixture_bytes, names, run, run_unjudged, run_with_input, sealed_digest, temp_dir,
+    Numbers, Outcome, blob_snapshot, checkpoint, content_digest, counted_digest, cursor, expecting,
+    fixture, fixture_bytes, names, run, run_unjudged, run_with_input, sealed_digest, temp_dir,
 };
 
 fn restore(file: &Path, db: &Path) -> Command {
     let mut command = blob_snapshot();
     command.arg("restore").arg(file).arg("--db").arg(db);
+    command
+}
+
+/// Like [`restore`], for a `file` that may lack an event cursor, as the sealed fixture does.
+fn restore_without_cursor(file: &Path, db: &Path) -> Command {
+    let mut command = restore(file, db);
+    command.arg("--without-cursor");
     command
 }
 
@@ -50,7 +58,7 @@ fn restore_then_create_reproduces_the_snapshot() {
     let dir = temp_dir();
     for name in ["sealed.bin", "counted.bin"] {
         let db = dir.path().join(name);
-        let outcome = run(&mut restore(&fixture(name), &db)).exits(0);
+        let outcome = run(&mut restore_without_cursor(&fixture(name), &db)).exits(0);
         assert!(outcome.text().contains("318 rows"), "{}", outcome.text());
         let starts = outcome.text().contains("; then start the node");
         let unknown = outcome
@@ -122,19 +130,25 @@ fn restore_creates_nothing_if_the_snapshot_fails_verification() {
     run(&mut restore(&broken, &db)).refused(1, &["broken.bin", "ends early"]);
     run(&mut restore(&dir.path().join("none"), &db)).refused(3, &["none"]);
     assert_eq!(names(dir.path()), ["broken.bin"]);
-    run(restore(&file, &db).args(["--expect-digest", &sealed, "--expect-epoch", "11"])).exits(0);
+    run(restore_without_cursor(&file, &db).args([
+        "--expect-digest",
+        &sealed,
+        "--expect-epoch",
+        "11",
+    ]))
+    .exits(0);
 }
 
 #[test]
 fn restore_reads_a_snapshot_from_stdin() {
     let dir = temp_dir();
     let (db, bytes) = (dir.path().join("db"), fixture_bytes("sealed.bin"));
-    let mut command = restore(Path::new("-"), &db);
+    let mut command = restore_without_cursor(Path::new("-"), &db);
     let mut cut = bytes.clone();
     cut.pop();
     run_with_input(&mut command, cut).refused(1, &["standard input", "ends early"]);
     assert_eq!(names(dir.path()), [""; 0]);
-    let mut dry = restore(Path::new("-"), &db);
+    let mut dry = restore_without_cursor(Path::new("-"), &db);
     let outcome = run_with_input(dry.arg("--dry-run"), bytes.clone()).exits(0);
     assert!(outcome.text().contains("preflight passed"));
     assert_eq!(names(dir.path()), [""; 0]);
@@ -227,10 +241,10 @@ fn restore_dry_run_prints_the_same_warnings_as_a_real_run() {
         .arg("--output")
         .arg(&file);
     run(&mut create).exits(0);
-    let mut command = restore(&file, &dir.path().join("db"));
+    let mut command = restore_without_cursor(&file, &dir.path().join("db"));
     command.arg("--json");
     let dry = run(command.arg("--dry-run")).exits(0).json();
-    let mut command = restore(&file, &dir.path().join("db"));
+    let mut command = restore_without_cursor(&file, &dir.path().join("db"));
     let real = run(command.arg("--json")).exits(0).json();
     assert_eq!(dry["warnings"], real["warnings"]);
     let warnings = real["warnings"].to_string();
@@ -249,7 +263,8 @@ fn restore_warns_if_it_cannot_set_the_owner_of_the_database_files() {
     let is_root = test_support::is_root_or_skip();
     for dry in [&["--dry-run"][..], &[]] {
         let mut command = as_nobody(dir.path());
-        command.arg("restore").arg(&file).args(dry).arg("--db");
+        command.arg("restore").arg(&file).arg(expecting(&file));
+        command.args(dry).arg("--db");
         let said = run(command.arg(dir.path().join("new"))).exits(0).stderr;
         let warned = said.contains("cannot set the owner and group");
         assert_eq!(warned, is_root, "{said}");
@@ -421,7 +436,7 @@ fn restore_verifies_the_expected_content_digest() {
     let content = content.finish().to_string();
     for name in ["sealed.bin", "counted.bin"] {
         let command = |expected: &str| {
-            let mut command = restore(&fixture(name), &dir.path().join("db"));
+            let mut command = restore_without_cursor(&fixture(name), &dir.path().join("db"));
             command.args(["--dry-run", "--expect-content", expected]);
             command
         };
@@ -472,7 +487,7 @@ fn restore_reports_exactly_how_the_snapshot_was_checked() {
             "the expected digest",
         ),
     ] {
-        let mut command = restore(&fixture(name), &dir.path().join("db"));
+        let mut command = restore_without_cursor(&fixture(name), &dir.path().join("db"));
         command.arg("--dry-run");
         if let Some(digest) = digest {
             command.args(["--expect-digest", digest]);
@@ -506,12 +521,13 @@ fn restore_with_the_keep_old_option_saves_the_previous_database() {
     let mut kept = db.canonicalize().expect("a database").into_os_string();
     kept.push(".old");
     let kept = Path::new(&kept);
-    command.arg("--replace-tables");
+    let proof = expecting(&fixture("counted.bin"));
+    command.args(["--replace-tables", &proof]);
     let json = run(command.args(["--dry-run", "--json"])).exits(0).json();
     assert_eq!(json["previous_db"].as_str(), kept.to_str(), "{json}");
     assert!(!kept.exists());
     let mut command = restore(&fixture("counted.bin"), &db);
-    let outcome = run(command.args(["--replace-tables", "--keep-old"])).exits(0);
+    let outcome = run(command.args(["--replace-tables", "--keep-old", &proof])).exits(0);
     let line = format!("the previous database is kept as {}", kept.display());
     assert!(outcome.text().contains(&line), "{}", outcome.text());
     assert_eq!(snapshot_of(kept), before);
@@ -530,7 +546,7 @@ fn restore_repairs_a_database_that_has_a_corrupt_sst_file() {
     let (mut damaged, mut warned) = (0, 0);
     loop {
         let db = dir.path().join(format!("db-{damaged}"));
-        run(&mut restore(&file, &db)).exits(0);
+        run(&mut restore_without_cursor(&file, &db)).exits(0);
         let mut tables = names(&db);
         tables.retain(|name| name.ends_with(".sst"));
         let Some(table) = tables.get(damaged) else {

@@ -142,7 +142,7 @@ fn split_writes_numbered_chunks_only_if_the_snapshot_exceeds_the_size_limit() {
     let chunks = chunks(dir.path());
     let (first, count) = (&chunks[0], chunks.len());
     assert_eq!(*first, format!("s.chunk-00-of-{count}.bin.zst"));
-    let mut args = vec!["restore", "--db", "db"];
+    let mut args = vec!["restore", "--db", "db", "--without-cursor"];
     args.extend(chunks.iter().map(String::as_str));
     let digest = sealed_digest();
     args.extend(["--expect-digest", &digest]);

@@ -15,7 +15,7 @@ use snapshot_store::wal::read_manifest;
 use test_support::rows::event;
 
 use crate::support::real_node::Host;
-use crate::support::{Outcome, contents, fixture};
+use crate::support::{Outcome, contents, expecting, fixture};
 
 const LIST: &str = "check db --missing-metadata";
 const AGGREGATE: &str = ColumnFamily::AggregateBlobInfo.name();
@@ -201,7 +201,9 @@ fn missing_metadata_check_truncates_a_long_list_of_blobs_in_json_but_not_in_text
 fn repair_after_a_lost_wal_prints_a_command_that_lists_blobs_with_missing_metadata() {
     let host = Host::new(2);
     host.unpack("healthy", "db");
-    let repair = "restore peer.bin --db db --replace-tables --wal-recovery point-in-time";
+    let proof = expecting(&host.path("peer.bin"));
+    let repair =
+        &format!("restore peer.bin {proof} --db db --replace-tables --wal-recovery point-in-time");
     host.run(repair).exits(0);
     let before = listed(&host.run(LIST));
 
@@ -244,7 +246,11 @@ fn repair_after_a_lost_wal_prints_a_command_that_lists_blobs_with_missing_metada
 
 #[test]
 fn every_repair_suggests_listing_missing_metadata() {
-    for command in ["restore peer.bin", "bootstrap --peer peer"] {
+    let restore = format!(
+        "restore peer.bin {}",
+        expecting(&fixture("../real-node/counted-v2.bin"))
+    );
+    for command in [&restore, "bootstrap --peer peer"] {
         let host = Host::new(2);
         let suggests_list = |options: &str| {
             let outcome = host.run(&format!("{command} {options}")).exits(0);

@@ -258,7 +258,8 @@ fn restore_reads_compressed_files() {
     for threads in ["1", "3"] {
         let db = format!("db-{threads}");
         let restore = ["restore", "s.bin.zst", "--db", &db, "--threads", threads];
-        let outcome = in_dir(&[&restore[..], &["--expect-digest", &digest]].concat()).exits(0);
+        let options = ["--expect-digest", &digest, "--without-cursor"];
+        let outcome = in_dir(&[&restore[..], &options].concat()).exits(0);
         assert!(outcome.text().contains("60000 rows"), "{}", outcome.text());
         let text = in_dir(&["digest", &db, "--epoch", "7"]).exits(0).text();
         assert!(text.starts_with(&content), "{text}");

@@ -8,7 +8,7 @@ use crate::outputs::unwritable::set_mode;
 use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT};
 use crate::support::{Outcome, can_trace_or_skip, cleaned, names, run, words};
 
-const REPAIR: &str = "restore peer.bin --db db --replace-tables";
+const REPAIR: &str = "restore peer.bin --db db --replace-tables --expect-digest 95f32702fa7b97cd";
 const SNAPSHOTS: &str = "db/blob_info_snapshots";
 
 /// The system calls that ask for permission. For strace, a slash starts a regular expression.

@@ -166,7 +166,9 @@ fn lost_files(hints: &mut Followed, host: &Host) {
 
     host.succeeds("touch db/RESTORE-UNFINISHED");
     let output = host.exits(3, "blob-snapshot check db");
-    hints.follow(host, &output, "--replace-tables", &[("SNAPSHOT", "$V2")], 0);
+    let digest = "$(blob-snapshot digest --files $V2 | cut -c1-16)";
+    let fill = [("SNAPSHOT", "$V2"), ("DIGEST", digest)];
+    hints.follow(host, &output, "--replace-tables", &fill, 0);
     host.succeeds("has_rows_of $V2");
 
     host.succeeds("empty_disk");

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use snapshot_trust::{BlobEncoder, ShardCount};
 
 use super::{Change, Host, PUBLISH_NODE, STATUS, UNKNOWN, field_at, snapshot};
-use crate::support::contents;
+use crate::support::{contents, expecting};
 
 impl Host {
     /// Publishes `epoch` in an unknown format version, as a later release would do for the first
@@ -150,7 +150,9 @@ fn publish_does_not_delete_a_snapshot_from_a_future_release_even_after_a_repair(
     let files = contents(&host.path("store/10"));
     let former_keys = host.keys_of_newer(10);
 
-    host.run("restore 12.bin --db db --replace-tables").exits(0);
+    let proof = expecting(&host.path("12.bin"));
+    host.run(&format!("restore 12.bin {proof} --db db --replace-tables"))
+        .exits(0);
     let stderr = host.run(PUBLISH_NODE).exits(0).stderr;
     assert!(stderr.contains("newer software wrote them: 10"), "{stderr}");
     assert_eq!(host.listed("store"), [10, 11, 12]);

@@ -82,7 +82,7 @@ fn commands_fail_if_stdout_is_redirected_to_a_full_device() {
     // What was done all the same is said.
     for (args, done) in [
         (
-            &["restore", "a.bin", "--db", "new"][..],
+            &["restore", "a.bin", "--db", "new", "--without-cursor"][..],
             "the tables are in the database",
         ),
         (

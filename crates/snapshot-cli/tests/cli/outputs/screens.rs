@@ -90,7 +90,8 @@ fn terminal_output_of_repair_and_lost_disk_recovery_matches_the_saved_transcript
         let dir = session.dir();
         lose_first_row(&dir.join("s.bin"), &dir.join("wrong.bin"));
         session.quietly(
-            "blob-snapshot restore wrong.bin --db db --replace-tables
+            "digest=$(blob-snapshot digest --files wrong.bin | cut -c1-16)
+            blob-snapshot restore wrong.bin --db db --replace-tables --expect-digest $digest
             rm db/TABLES_ORIGIN db/blob_info_snapshots/*
             cp wrong.bin db/blob_info_snapshots/snapshot_epoch_6.bin",
         );

@@ -9,8 +9,8 @@ use std::process::{Child, Command, Stdio};
 
 use crate::support::databases::{database_with_wal, make_large_database};
 use crate::support::{
-    blob_snapshot, can_trace_or_skip, checkpoint, cleaned, fixture_bytes, limited, names, run,
-    temp_dir,
+    blob_snapshot, can_trace_or_skip, checkpoint, cleaned, expecting, fixture_bytes, limited,
+    names, run, temp_dir,
 };
 
 #[test]
@@ -197,7 +197,7 @@ fn sigint_or_sigterm_makes_commands_remove_their_unfinished_output() {
     });
     assert!(at_once, "the second signal never ended it");
     assert!(!out.join("new/CURRENT").exists());
-    run(&mut command(&restore)).exits(0);
+    run(command(&restore).arg("--without-cursor")).exits(0);
     assert_eq!(names(&out), ["db_boundary_unflushed", "new"]);
 }
 
@@ -229,6 +229,7 @@ fn interrupted_restore_reports_that_it_has_already_changed_the_database() {
     command.arg(env!("CARGO_BIN_EXE_blob-snapshot"));
     command.arg("restore").arg(&file).arg("--db").arg(&db);
     command.args(["--replace-tables", "--wal-recovery=point-in-time"]);
+    command.arg(expecting(&file));
     let output = command.output().expect("it starts");
 
     let stderr = String::from_utf8_lossy(&output.stderr);

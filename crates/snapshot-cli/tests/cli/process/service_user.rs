@@ -58,7 +58,7 @@ fn follow_chown(dir: &Path, outcome: &Outcome) {
 fn restore_dry_run_suggests_chown_if_a_killed_restore_left_a_directory_owned_by_root() {
     let Some(dir) = home() else { return };
     let dir = dir.path();
-    as_service(dir, "restore s.bin --db db").exits(0);
+    as_service(dir, "restore s.bin --db db --without-cursor").exits(0);
     as_root(
         dir,
         "mkdir db/.blob-snapshot-restore; echo 99999 > db/.blob-snapshot-restore/restore",
@@ -81,7 +81,7 @@ fn restore_dry_run_suggests_chown_if_a_killed_restore_left_a_directory_owned_by_
 fn restore_cleans_up_after_a_killed_restore_even_if_that_one_ran_as_root() {
     let Some(dir) = home() else { return };
     let dir = dir.path();
-    as_service(dir, "restore s.bin --db db").exits(0);
+    as_service(dir, "restore s.bin --db db --without-cursor").exits(0);
 
     // The restore waits for the end of its snapshot, because the shell keeps the pipe open.
     let options = "--db db --replace-tables --without-cursor --keep-old";
@@ -283,7 +283,7 @@ fn commands_explain_whether_a_sandbox_or_the_disk_makes_the_output_path_read_onl
 fn restore_dry_run_suggests_chown_if_root_owns_the_database_directory_or_lock_file() {
     let Some(dir) = home() else { return };
     let dry_run = "cp \"$0\" bin; setpriv --reuid 65534 --regid 65534 --clear-groups \
-                   ./bin restore s.bin --db db --dry-run";
+                   ./bin restore s.bin --db db --without-cursor --dry-run";
 
     let new_disk = "chown 0 .; chmod 755 .; mkdir db; mount -t tmpfs -o mode=755 none db";
     as_root(dir.path(), &format!("{new_disk}; {dry_run}")).refused(3, &["sudo chown", "/db`"]);

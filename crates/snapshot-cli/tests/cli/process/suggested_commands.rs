@@ -7,7 +7,8 @@ use crate::outputs::unwritable::set_mode;
 use crate::support::real_node::Host;
 use crate::support::{Outcome, cleaned, run};
 
-const REPAIR: &str = "restore peer.bin --db db --replace-tables --wal-recovery point-in-time";
+const REPAIR: &str = "restore peer.bin --db db --replace-tables --wal-recovery point-in-time \
+    --expect-digest 95f32702fa7b97cd";
 
 /// A stopped node. The binary is in the directory `bin`, which is not on `PATH`.
 fn host() -> Host {

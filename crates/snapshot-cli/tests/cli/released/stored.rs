@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::support::{
-    TempDir, blob_snapshot, command, content_digest, fixture, names, run, temp_dir,
+    TempDir, blob_snapshot, command, content_digest, expecting, fixture, names, run, temp_dir,
 };
 
 /// The file that marks a database in which an interrupted restore left tables without their rows.
@@ -142,7 +142,7 @@ fn restore_completes_a_database_that_an_earlier_release_left_half_restored() {
         restore.arg("restore").arg(fixture("counted.bin"));
         restore.arg("--db").arg(&db);
         if db.join("CURRENT").exists() {
-            restore.arg("--replace-tables");
+            restore.args(["--replace-tables", &expecting(&fixture("counted.bin"))]);
         }
         run(&mut restore).exits(0);
         assert_eq!(digest(&db), content_digest(), "{commit}");

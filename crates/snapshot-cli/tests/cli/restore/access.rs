@@ -30,8 +30,8 @@ const OBSTACLES: [(&str, &str, &str); 7] = [
 /// A script that corrupts the newest log, and leaves its name in `$log`.
 const CORRUPT_LOG: &str = "log=$(ls *.log | tail -n 1); seq 10000 >> $log";
 
-const REPAIR_OF_WAL: &str =
-    "restore peer.bin --db db --replace-tables --wal-recovery point-in-time";
+const REPAIR_OF_WAL: &str = "restore peer.bin --db db --replace-tables \
+    --wal-recovery point-in-time --expect-digest 95f32702fa7b97cd";
 
 /// Gives all files to the node's user, and then runs `script` as root in the database.
 fn hand_over_and_run(host: &Host, script: &str) {

@@ -4,7 +4,9 @@ use std::fs;
 use std::io::Write as _;
 use std::process::Stdio;
 
-use crate::support::{blob_snapshot, checkpoint, command, fixture, fixture_bytes, temp_dir};
+use crate::support::{
+    blob_snapshot, checkpoint, command, expecting, fixture, fixture_bytes, temp_dir,
+};
 
 #[test]
 fn repair_succeeds_with_a_warning_if_it_cannot_move_its_backup_into_place() {
@@ -18,6 +20,7 @@ fn repair_succeeds_with_a_warning_if_it_cannot_move_its_backup_into_place() {
     let mut restore = blob_snapshot()
         .current_dir(dir)
         .args(["restore", "-", "--db=db", "--replace-tables", "--keep-old"])
+        .arg(expecting(&fixture("counted-v2.bin")))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -89,7 +92,8 @@ fn repair_dry_run_fails_if_a_leftover_backup_blocks_the_requested_backup() {
     // A dangling symlink is no obstacle.
     std::os::unix::fs::symlink("unmounted", dir.join("db/events")).expect("linked");
 
-    let repair = "restore second.bin --db db --replace-tables --keep-old";
+    let proof = expecting(&dir.join("second.bin"));
+    let repair = &format!("restore second.bin {proof} --db db --replace-tables --keep-old");
     command(dir, &format!("{repair} --dry-run")).refused(3, &["restore/old already exists"]);
     fs::rename(working.join("old"), dir.join("aside")).expect("renamed");
     command(dir, repair).exits(0);

@@ -5,7 +5,8 @@ use std::os::unix::fs::{MetadataExt as _, symlink};
 
 use crate::support::real_node::Host;
 
-const REPAIR: &str = "restore peer.bin --db db --replace-tables --keep-old";
+const REPAIR: &str =
+    "restore peer.bin --db db --replace-tables --keep-old --expect-digest d0b9400ca101083d";
 
 fn stopped_node() -> Host {
     let host = Host::new(1);

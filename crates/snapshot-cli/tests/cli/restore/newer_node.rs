@@ -3,10 +3,11 @@
 use std::fs;
 
 use snapshot_file::BoundaryRecord;
-use snapshot_format::{Epoch, EventId, FormatVersion, TransactionDigest};
+use snapshot_format::{Epoch, EventId, FormatVersion, InvalidBlobs, TransactionDigest};
 
 use crate::support::{
-    TempDir, blob_snapshot, checkpoint, command, cursor, fixture, run_with_input, temp_dir,
+    TempDir, blob_snapshot, checkpoint, command, cursor, expecting, fixture, run_with_input,
+    temp_dir,
 };
 
 /// A directory with a checkpoint, which has 6 marks, and its snapshots `v1.bin` and `v2.bin`.
@@ -184,10 +185,11 @@ fn repair_reports_that_it_renames_the_nodes_old_snapshot_file() {
     command(dir.path(), "restore v1.bin --db db").exits(0);
     let own = dir.path().join("db/blob_info_snapshots");
     fs::copy(fixture("counted.bin"), own.join("snapshot_epoch_11.bin")).expect("copied");
+    let proof = expecting(&dir.path().join("v2.bin"));
     for (option, words) in [(" --dry-run", "would be renamed to"), ("", "is renamed to")] {
         let stderr = command(
             dir.path(),
-            &format!("restore v2.bin --db db --replace-tables{option}"),
+            &format!("restore v2.bin {proof} --db db --replace-tables{option}"),
         )
         .exits(0)
         .stderr;
@@ -203,8 +205,9 @@ fn repair_reports_that_the_nodes_old_checkpoint_keeps_taking_disk_space() {
     let dir = snapshots();
     command(dir.path(), "restore v1.bin --db db").exits(0);
     checkpoint(&dir.path().join("db/blob_info_snapshots"));
+    let proof = expecting(&dir.path().join("v2.bin"));
     for option in [" --dry-run", ""] {
-        let line = format!("restore v2.bin --db db --replace-tables{option}");
+        let line = format!("restore v2.bin {proof} --db db --replace-tables{option}");
         let stderr = command(dir.path(), &line).exits(0).stderr;
         assert!(stderr.contains("keeps taking disk space"), "{stderr}");
     }

@@ -42,6 +42,7 @@ fn restore_accepts_the_expected_blob_id_for_every_kind_of_input() {
         let line = format!("restore {snapshot} --db db{index} --n-shards 10 --expect-blob-id={id}");
         let mut restore = blob_snapshot();
         restore.current_dir(dir).args(line.split(' '));
+        restore.arg("--without-cursor");
         let outcome = run_with_input(&mut restore, bytes.clone()).exits(0);
         assert!(
             outcome.text().contains("matches the expected blob ID"),
@@ -62,7 +63,7 @@ fn restore_and_create_work_without_a_writable_temporary_directory() {
     // RocksDB would delete the file `000001.sst.trash`, so that the database is read through links.
     let script = "set -e; for dir in /var/tmp /dev/shm; do mount -t tmpfs -o ro none $dir || exit \
         77; done; cd /proc; export TMPDIR=/proc; \"$0\" restore \"$1/s.bin\" --db \"$1/db\" \
-        --n-shards 10 --expect-blob-id=\"$2\"; \
+        --without-cursor --n-shards 10 --expect-blob-id=\"$2\"; \
         touch \"$1/db/000001.sst.trash\"; mkdir \"$1/out\"; \"$0\" create \
         \"$1/db\" --epoch 11 -o \"$1/out/new.bin\"; ls \"$1/db/000001.sst.trash\"; \"$0\" restore \
         \"$1/s.bin\" --db \"$1/db\" --replace-tables";

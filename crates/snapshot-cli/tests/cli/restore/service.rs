@@ -11,7 +11,8 @@ use snapshot_format::{Epoch, InvalidBlobs};
 
 use crate::support::databases::{make_database, make_large_database};
 use crate::support::{
-    Outcome, TempDir, blob_snapshot, cleaned, command, cursor, fixture, names, run, temp_dir,
+    Outcome, TempDir, blob_snapshot, cleaned, command, cursor, expecting, fixture, names, run,
+    temp_dir,
 };
 
 /// A directory with the snapshot `s.bin` of a real node, of version 1.
@@ -204,7 +205,8 @@ fn repair_that_changes_no_table_keeps_the_snapshot_saved_by_the_previous_restore
     let options = "--db db --invalid-blobs list --unproven-invalid-blobs";
     command(dir.path(), &format!("restore sealed.bin {options}")).exits(0);
 
-    let repair = format!("restore s.bin {options} --replace-tables");
+    let proof = expecting(&dir.path().join("s.bin"));
+    let repair = format!("restore s.bin {proof} {options} --replace-tables");
     let outcome = command(dir.path(), &repair).exits(0);
     assert!(
         outcome.text().contains("no table was changed"),
