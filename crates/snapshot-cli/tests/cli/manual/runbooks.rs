@@ -128,6 +128,8 @@ fn commands_on_the_recovery_page_of_the_manual_work() {
         lost_database(page, &Host::with_ten_shards(layout));
         rehearsal(page, &Host::with_ten_shards(layout));
         without_peers(page, &Host::with_ten_shards(layout));
+        #[cfg(target_os = "linux")]
+        super::open_manifest::play(page, layout);
         let heading = "Save the writes of a running node";
         page.skip(heading, 0, "local-admin", "needs a running Walrus node");
         page.skip("Start the node", 0, "curl", "needs a running Walrus node");

@@ -10,11 +10,14 @@ use super::{
     KEEP_RUNNING, PUBLISH, STATUS, assert_quiet_success, lost_writes_metric, newest_log, printed,
     start_and_write, stopped_node,
 };
+use crate::outputs::unwritable::{as_nobody, set_mode};
 use crate::support::real_node::{Host, SNAPSHOT};
 use crate::support::{names, run};
 
 const REPLACED: &str = "was deleted, renamed or replaced";
 const OTHER_DIRECTORY: &str = "does not use the database";
+const ASK_FOR_HELP: &str = "Damage outside the tables";
+const SAVE_MANIFEST: &str = "Save the manifest of a running node";
 
 fn manifest(host: &Host) -> PathBuf {
     let current = fs::read_to_string(host.path("db/CURRENT")).expect("read");
@@ -60,8 +63,14 @@ fn flush_file_of(node: &Db, name: &str) {
 
 #[track_caller]
 fn assert_no_advice_to_stop(host: &Host, line: &str) {
+    assert_leads_to(host, line, ASK_FOR_HELP);
+}
+
+/// Asserts that the command `line` keeps the node running, and names this `procedure`.
+#[track_caller]
+fn assert_leads_to(host: &Host, line: &str, procedure: &str) {
     let text = printed(&host.run(line));
-    for words in [KEEP_RUNNING, "Damage outside the tables"] {
+    for words in [KEEP_RUNNING, procedure] {
         assert!(text.contains(words), "{line}: {text}");
     }
     for words in ["stop the node", "systemctl stop", "A lost database"] {
@@ -89,9 +98,42 @@ fn status_reports_a_manifest_that_was_replaced_with_a_copy() {
         let host = stopped_node();
         let _node = start_and_write(&host);
         replace(&host, &manifest(&host));
-        host.run(STATUS).refused(3, &[REPLACED]);
-        assert_no_advice_to_stop(&host, STATUS);
+        host.run(STATUS).refused(3, &[REPLACED, "at once"]);
+        assert_leads_to(&host, STATUS, SAVE_MANIFEST);
     }
+}
+
+#[test]
+fn commands_say_to_save_a_deleted_or_outdated_manifest() {
+    let delete_manifest = |_: &Host, file: &Path| fs::remove_file(file).expect("removed");
+    for lose in [delete_manifest, rotate] {
+        let host = stopped_node();
+        let node = start_and_write(&host);
+        lose(&host, &manifest(&host));
+        node.flush().expect("flushed");
+        for line in [STATUS, PUBLISH, "check db --files"] {
+            assert_leads_to(&host, line, SAVE_MANIFEST);
+        }
+
+        // The verdict `behind` has its own advice.
+        fs::remove_file(host.path(SNAPSHOT)).expect("removed");
+        assert_leads_to(&host, STATUS, SAVE_MANIFEST);
+    }
+}
+
+#[test]
+fn status_says_to_save_a_deleted_manifest_although_it_cannot_see_the_open_files() {
+    if !test_support::is_root_or_skip() {
+        return;
+    }
+    let host = stopped_node();
+    let _node = start_and_write(&host);
+    fs::remove_file(manifest(&host)).expect("removed");
+
+    let dir = host.path("");
+    set_mode(&dir, 0o777);
+    let status = run(as_nobody(&dir).current_dir(&dir).args(STATUS.split(' ')));
+    status.refused(3, &[SAVE_MANIFEST]);
 }
 
 #[test]
@@ -238,7 +280,11 @@ fn status_accepts_the_other_databases_of_a_node_and_readers_of_its_files() {
 fn commands_do_not_stop_a_node_that_may_have_the_only_copy_of_a_file() {
     let losses: [fn(&Host); 5] = [
         |host| fs::rename(manifest(host), host.path("saved")).expect("moved"),
-        |host| delete(host, |name| name.starts_with("MANIFEST-")),
+        |host| {
+            delete(host, |name| {
+                name.starts_with("MANIFEST-") || name.ends_with(".sst")
+            })
+        },
         |host| fs::write(manifest(host), [7; 100]).expect("written"),
         |host| delete(host, |name| name.ends_with(".sst")),
         |host| delete(host, |_| true),
