@@ -7,8 +7,8 @@ use std::process::Command;
 use snapshot_store::Db;
 
 use super::{
-    KEEP_RUNNING, PUBLISH, STATUS, assert_quiet_success, lost_writes_metric, newest_log, printed,
-    start_and_write, stopped_node,
+    IF_ABSENT, KEEP_RUNNING, PUBLISH, STATUS, assert_quiet_success, corrupt, lost_writes_metric,
+    newest_log, printed, start_and_write, stopped_node,
 };
 use crate::outputs::unwritable::{as_nobody, set_mode};
 use crate::support::real_node::{Host, SNAPSHOT};
@@ -111,7 +111,7 @@ fn commands_say_to_save_a_deleted_or_outdated_manifest() {
         let node = start_and_write(&host);
         lose(&host, &manifest(&host));
         node.flush().expect("flushed");
-        for line in [STATUS, PUBLISH, "check db --files"] {
+        for line in [STATUS, PUBLISH, IF_ABSENT, "check db --files"] {
             assert_leads_to(&host, line, SAVE_MANIFEST);
         }
 
@@ -244,6 +244,23 @@ fn status_does_not_stop_a_node_that_has_lost_a_log_and_a_file_outside_the_tables
 }
 
 #[test]
+fn if_absent_does_not_stop_a_node_with_a_corrupt_log_and_the_only_copy_of_a_file() {
+    let host = stopped_node();
+    let node = start_and_write(&host);
+    let earlier_files = names(&host.path("db"));
+    let log = newest_log(&host);
+    flush_file_of(&node, "metadata");
+    delete(&host, |name| {
+        name.ends_with(".sst") && !earlier_files.iter().any(|earlier| earlier == name)
+    });
+    corrupt(log);
+
+    assert_no_advice_to_stop(&host, STATUS);
+    assert_no_advice_to_stop(&host, IF_ABSENT);
+    host.run(IF_ABSENT).exits(0);
+}
+
+#[test]
 fn status_reports_a_node_that_runs_on_another_directory_but_records_no_lost_writes() {
     let host = stopped_node();
     let node = start_and_write(&host);
@@ -297,6 +314,7 @@ fn commands_do_not_stop_a_node_that_may_have_the_only_copy_of_a_file() {
         lose(&host);
         assert_no_advice_to_stop(&host, STATUS);
         assert_no_advice_to_stop(&host, PUBLISH);
+        assert_no_advice_to_stop(&host, IF_ABSENT);
 
         // The verdict `differs` usually prints commands that stop the node.
         host.unpack("behind", "other");
