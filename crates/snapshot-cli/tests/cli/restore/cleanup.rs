@@ -79,6 +79,39 @@ fn restore_into_an_emptied_directory_keeps_the_backup_left_by_an_earlier_repair(
 }
 
 #[test]
+fn if_absent_removes_a_leftover_working_directory_and_keeps_its_backup() {
+    let dir = temp_dir();
+    let dir = dir.path();
+    fs::copy(fixture("counted-v2.bin"), dir.join("s.bin")).expect("copied");
+    command(dir, "restore s.bin --db db").exits(0);
+    let working = dir.join("db/.blob-snapshot-restore");
+    let leave_working_directory = || {
+        fs::create_dir(&working).expect("created");
+        fs::write(working.join("restore"), "1\n999 per_object_blob_info\n").expect("written");
+    };
+    let if_absent = "bootstrap --db db --peer peer --if-absent";
+
+    leave_working_directory();
+    command(dir, &format!("{if_absent} --dry-run")).exits(0);
+    assert!(working.exists());
+    assert_eq!(command(dir, if_absent).exits(0).stderr, "");
+    assert!(!working.exists());
+
+    // A backup that cannot get its name stays, and does not keep the node from starting.
+    leave_working_directory();
+    fs::rename(checkpoint(dir), working.join("old")).expect("renamed");
+    fs::write(dir.join("db.old"), "not ours").expect("written");
+    let stderr = command(dir, if_absent).exits(0).stderr;
+    assert!(stderr.contains("cannot remove"), "{stderr}");
+
+    fs::remove_file(dir.join("db.old")).expect("removed");
+    command(dir, if_absent).exits(0);
+    assert!(!working.exists());
+    command(dir, "check db.old").exits(0);
+    assert_eq!(command(dir, if_absent).exits(0).stderr, "");
+}
+
+#[test]
 fn repair_dry_run_fails_if_a_leftover_backup_blocks_the_requested_backup() {
     let dir = temp_dir();
     let dir = dir.path();
