@@ -14,7 +14,7 @@ use super::{
 use crate::support::names;
 use crate::support::real_node::{Host, SNAPSHOT};
 
-const RECORD: &str = "state/damaged-wal.json";
+pub(super) const RECORD: &str = "state/damaged-wal.json";
 const NOT_FLUSHED: &str = "has not flushed that log since";
 const TRUNCATED: &str = "truncated or deleted since";
 
@@ -29,7 +29,7 @@ fn flush_other_family(node: &Db) {
 }
 
 /// A stopped node that has started on a corrupt log, which `status` remembers.
-fn node_with_alarm() -> Host {
+pub(super) fn node_with_alarm() -> Host {
     let host = stopped_node();
     corrupt_log(&host);
     host.run(STATUS).exits(3);
@@ -157,8 +157,7 @@ fn alarm_of_a_running_node_follows_a_later_copy_but_not_an_earlier_backup() {
 
     save_as("copy");
     put_in_place("copy");
-    let stderr = host.run(STATUS).exits(0).stderr;
-    assert!(stderr.contains(NOT_FLUSHED), "{stderr}");
+    host.run(STATUS).refused(3, &[NOT_FLUSHED]);
 
     // This start gives the backup the manifest number that the damaged database had.
     put_in_place("backup");
