@@ -8,13 +8,13 @@ mod node;
 mod remote_stores;
 
 use std::fs::{self, Permissions};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::Path;
 use std::process::Command;
 
 use crate::certify::attested;
 use crate::support::{
-    Outcome, blob_snapshot, cleaned, fixture, fixture_bytes, names, run, temp_dir,
+    Outcome, blob_snapshot, checkpoint, cleaned, fixture, fixture_bytes, names, run, temp_dir,
 };
 
 /// Of the counted fixture, for 10 shards.
@@ -128,6 +128,20 @@ fn publish_rejects_the_epoch_subdirectory_of_a_store_as_its_destination() {
     let inside = dir.path().join("11");
     publish("counted.bin", &inside, &[]).refused(3, &["remove the epoch from the path"]);
     assert_eq!(names(&inside).len(), 2);
+}
+
+#[test]
+fn publish_rejects_a_store_in_a_database_directory() {
+    let dir = temp_dir();
+    let db = checkpoint(dir.path());
+    let link = dir.path().join("link");
+    symlink(&db, &link).expect("linked");
+    let before = names(&db);
+
+    for store in [&db, &link, &db.join("missing")] {
+        publish("counted.bin", store, &[]).refused(2, &["inside the database directory", "--to"]);
+    }
+    assert_eq!(names(&db), before);
 }
 
 #[test]

@@ -28,7 +28,7 @@ use self::report::{Activity, LocationReport, report};
 use crate::error::{CliError, Result};
 use crate::input::{ListReport, read_list};
 use crate::interrupt;
-use crate::output::{Output, SnapshotReport};
+use crate::output::{Output, SnapshotReport, require_outside_database};
 
 #[derive(Debug, Serialize)]
 struct PublishReport {
@@ -42,6 +42,12 @@ struct PublishReport {
 }
 
 pub(crate) fn run(args: &PublishArgs, out: &mut Output) -> Result<()> {
+    for location in &args.to {
+        if let Location::Directory(store) = location {
+            require_outside_database(store, "--to")?;
+        }
+    }
+
     if let Some(config) = &args.config {
         return node::run(args, config, out);
     }
