@@ -15,6 +15,7 @@ mod hints;
 #[cfg(feature = "database")]
 mod incomplete_history;
 mod limits;
+mod links;
 #[cfg(feature = "database")]
 mod linked_checkpoints;
 #[cfg(feature = "database")]

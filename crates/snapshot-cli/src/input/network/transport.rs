@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use snapshot_format::Epoch;
 use snapshot_transport::{
     BucketStore, DirectoryStore, Location, Store, StoreError, ignored_settings,
 };
@@ -11,16 +12,31 @@ use snapshot_transport::{
 use crate::error::{Cause, CliError, FailureKind, Result};
 use crate::output::{Escaped, Output, quoted, without_secrets};
 
-/// Parses a location. A value that is not UTF-8 can only be a directory.
+/// A location to download from, which may have been given as a link to one of its files.
+#[derive(Clone, Debug)]
+pub(crate) struct LinkedLocation {
+    pub(crate) location: Location,
+    /// The epoch of the linked file.
+    pub(crate) epoch: Option<Epoch>,
+}
+
+/// Parses a location.
 pub(crate) fn location() -> impl TypedValueParser<Value = Location> {
-    OsStringValueParser::new().try_map(|text| -> Result<Location, Cause> {
-        match text.into_string() {
+    linked_location().map(|linked| linked.location)
+}
+
+/// Parses a location, and the epoch that it links to. A value that is not UTF-8 can only be a
+/// directory.
+pub(crate) fn linked_location() -> impl TypedValueParser<Value = LinkedLocation> {
+    OsStringValueParser::new().try_map(|text| -> Result<LinkedLocation, Cause> {
+        let (location, epoch) = match text.into_string() {
             Ok(text) if is_list_of_locations(&text, Path::new(".")) => {
-                Err("it has several locations: repeat the option for each one".into())
+                return Err("it has several locations: repeat the option for each one".into());
             }
-            Ok(text) => Ok(text.parse()?),
-            Err(path) => Ok(Location::Directory(path.into())),
-        }
+            Ok(text) => Location::parse_with_epoch(&text)?,
+            Err(path) => (Location::Directory(path.into()), None),
+        };
+        Ok(LinkedLocation { location, epoch })
     })
 }
 
