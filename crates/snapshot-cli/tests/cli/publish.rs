@@ -2,6 +2,7 @@
 
 #[cfg(feature = "database")]
 mod azure;
+mod credentials;
 mod google;
 #[cfg(feature = "database")]
 mod node;
