@@ -16,7 +16,8 @@ use super::select::Candidate;
 use super::session::Session;
 
 /// The maximum number of certified snapshots to try. The chain lists a year's worth.
-const MAX_CERTIFIED: usize = 10;
+#[doc(hidden)]
+pub const MAX_CERTIFIED: usize = 10;
 
 impl Session<'_> {
     /// Calls `deliver`, which downloads a snapshot, for each acceptable snapshot until it succeeds.

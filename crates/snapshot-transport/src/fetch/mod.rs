@@ -36,6 +36,7 @@ use snapshot_file::publish::Replace;
 use snapshot_format::BlobId;
 use snapshot_trust::ShardCount;
 
+pub use self::fallback::MAX_CERTIFIED;
 pub use self::interface::{
     Event, FetchError, FetchOptions, Fetched, FetchedInvalidBlobs, Found, Proof, Refusal,
     SourceFailure,
