@@ -132,7 +132,7 @@ fn advice_on_store(location: &Location, error: &StoreError) -> Advice {
         && let Location::Directory(dir) = location
     {
         // An error without an errno comes from the library, and already explains that the path
-        // looks like a URL.
+        // looks like an address.
         let is_system_error = source.raw_os_error().is_some();
         if is_system_error && matches!(dir.try_exists(), Ok(false)) {
             return "check the path and that its disk is mounted, or create the directory".into();

@@ -1,5 +1,6 @@
 //! What all commands do with unusual, corrupt or wrong inputs.
 
+mod addresses;
 #[cfg(feature = "database")]
 mod busy_node;
 pub(crate) mod compressed;

@@ -22,7 +22,7 @@ use snapshot_format::Epoch;
 
 use super::{Snapshot, Store, StoreError};
 use crate::catalog::{CATALOG, Catalog, Files};
-use crate::location::explain_missing_directory;
+use crate::location::{Purpose, explain_missing_directory};
 use crate::net;
 
 /// Bytes that are read and written at once.
@@ -319,7 +319,8 @@ impl Store for DirectoryStore<'_> {
 
 /// Fails if `root` cannot be the directory of a store.
 fn check_root(root: &Path) -> io::Result<()> {
-    let metadata = fs::metadata(root).map_err(|error| explain_missing_directory(root, error))?;
+    let metadata = fs::metadata(root)
+        .map_err(|error| explain_missing_directory(root, Purpose::Writing, error))?;
     if !metadata.is_dir() {
         return Err(io::ErrorKind::NotADirectory.into());
     }

@@ -259,6 +259,8 @@ fn errors_hide_secrets_of_mistyped_urls() {
         format!("{FETCH} ftp://127.0.0.1:9/?key=a@{SECRET}"),
         format!("{FETCH} ftp://127.0.0.1:9/?a@{SECRET}"),
         format!("{FETCH} user:{SECRET}@127.0.0.1:9"),
+        format!("{FETCH} http:user:{SECRET}@127.0.0.1:9"),
+        format!("{FETCH} s3:{SECRET}@bucket"),
         format!("{FETCH} store http://{SECRET}@127.0.0.1:9"),
         format!("verify http://127.0.0.1:9/a.bin?sig={SECRET}"),
         // Messages escape these characters.
