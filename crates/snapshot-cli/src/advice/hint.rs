@@ -17,6 +17,7 @@ use snapshot_file::publish::PublishError;
 use snapshot_file::{ReadError, VerifyError, os};
 use snapshot_trust::{Difference, ShardCount};
 
+use crate::advice::missing_input::advice_on_missing_input;
 use crate::advice::mount;
 use crate::advice::storage_dir::is_node_snapshot;
 use crate::advice::verbatim::suggested;
@@ -160,8 +161,8 @@ pub(crate) fn advice_on_publishing(error: &PublishError) -> Advice {
 
 pub(crate) fn advice_on_verifying(error: &VerifyError) -> String {
     match error {
-        VerifyError::Open { source, .. } if source.kind() == io::ErrorKind::NotFound => {
-            "check the path; - reads standard input".to_owned()
+        VerifyError::Open { path, source } if source.kind() == io::ErrorKind::NotFound => {
+            advice_on_missing_input(path).to_owned()
         }
         VerifyError::Open { path, source } => advice_on_access(path, source.kind()),
         VerifyError::Read { path, source } => advice_on_reading(path, source),

@@ -4,6 +4,7 @@ pub(crate) mod command_line;
 pub(crate) mod file_kind;
 pub(crate) mod hint;
 mod launch;
+pub(crate) mod missing_input;
 pub(crate) mod mount;
 pub(crate) mod peer_location;
 pub(crate) mod procedure;

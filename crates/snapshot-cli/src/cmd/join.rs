@@ -1,5 +1,6 @@
 //! `join`: joins the chunk files that `split` wrote into one snapshot file.
 
+use clap::builder::{PathBufValueParser, TypedValueParser as _};
 use clap::{Args, ValueHint};
 use snapshot_file::chunks::join_versioned;
 use snapshot_file::{Hashing, decode_file_versioned};
@@ -23,7 +24,8 @@ pub(crate) const HELP: &str = with_exit_codes!(
 pub(crate) struct JoinArgs {
     /// Chunk files
     #[arg(required = true, value_name = "CHUNK", value_hint = ValueHint::AnyPath)]
-    #[arg(in_short_help())]
+    // The default parser is for arguments that accept standard input.
+    #[arg(value_parser = PathBufValueParser::new().map(InputPath::of), in_short_help())]
     chunks: Vec<InputPath>,
     #[command(flatten)]
     output: OutputArgs,

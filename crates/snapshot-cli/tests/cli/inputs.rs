@@ -43,6 +43,8 @@ mod rocksdb_repair;
 mod same_answer;
 mod same_node;
 #[cfg(feature = "database")]
+mod stdin_hint;
+#[cfg(feature = "database")]
 mod unusable_databases;
 #[cfg(feature = "database")]
 mod wrong_kind;
