@@ -116,7 +116,7 @@ impl Body {
     }
 
     /// The error for a response that has ended before the end of its range.
-    fn truncated(&self) -> SourceError {
+    pub(crate) fn truncated(&self) -> SourceError {
         let first_byte = self.asked.bytes.as_ref().map_or(0, |bytes| bytes.start);
         SourceError::Cut {
             asked: self.asked.clone(),

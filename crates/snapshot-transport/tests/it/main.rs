@@ -20,6 +20,7 @@ mod resume;
 mod select;
 mod snapshots;
 mod tls;
+mod without_ranges;
 
 use std::cell::RefCell;
 use std::path::Path;
