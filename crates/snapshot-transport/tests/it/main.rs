@@ -19,6 +19,7 @@ mod reasons;
 mod resume;
 mod select;
 mod snapshots;
+mod sockets;
 mod tls;
 mod without_ranges;
 
