@@ -7,6 +7,7 @@
 //! release build ignores the variable, and the test then takes the real time.
 
 use std::ffi::OsString;
+use std::process::Command;
 use std::time::Duration;
 use std::{env, thread};
 
@@ -44,6 +45,12 @@ pub fn ran_in_child() -> bool {
 /// environment uses this to pass the fast clock on.
 pub fn variable() -> Option<(&'static str, OsString)> {
     env::var_os(VARIABLE).map(|value| (VARIABLE, value))
+}
+
+/// Makes the clock of `command` run `speedup` times as fast as the real time. This is for timeouts
+/// of several minutes, which would still take too long on the fast clock.
+pub fn with_speedup(command: &mut Command, speedup: u32) -> &mut Command {
+    command.env(VARIABLE, speedup.to_string())
 }
 
 /// The real time in which `duration` passes on the fast clock.

@@ -1,6 +1,7 @@
 //! Tests that a silent bucket is asked again soon, and that a slow upload is not taken for silence.
 
 use std::fs;
+use std::io::BufReader;
 use std::process::Command;
 use std::sync::mpsc;
 use std::thread;
@@ -9,15 +10,19 @@ use std::time::Duration;
 use snapshot_format::Epoch;
 use snapshot_transport::CATALOG;
 use test_support::fast_clock;
-use test_support::scripted::Request;
+use test_support::scripted::{Request, Scripted, answer, listen};
 
 use super::common::Sample;
 use super::faulty_bucket::{Fault, FaultyBucket, URL};
 use super::passing_faults::{epochs_in, files_with, publish_to, writes_catalog};
-use super::program::{fetch_command, publish_command};
+use super::program::{fetch_command, publish_command, run_publish};
 use crate::for_each_parallel;
 use crate::server::Files;
 use crate::snapshots::made;
+use crate::sockets::read_slowly;
+
+/// On this clock, the ten minutes of a Walrus publisher take four seconds.
+const PUBLISHER_SPEEDUP: u32 = 150;
 
 type IsChosen = fn(&Request) -> bool;
 
@@ -129,4 +134,41 @@ fn upload_to_a_bucket_gets_more_time_if_buffers_hide_its_progress() {
     let output = publish_to(&bucket, &sample, 8);
     assert!(output.status.success(), "{output:?}");
     assert_eq!(epochs_in(&bucket, &sample), [Epoch(8)]);
+}
+
+#[test]
+fn upload_to_a_walrus_publisher_is_not_cut_while_it_makes_progress() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let sample = Sample::new(dir.path(), 16 << 20, 1);
+    let blob_id = sample.metadata.blob_id();
+    let host = listen(move |client| {
+        let mut reader = BufReader::new(&client);
+        let length = Request::read(&mut reader)?
+            .header("content-length")?
+            .parse()
+            .ok()?;
+        let duration = Duration::from_secs(15 * 60) / PUBLISHER_SPEEDUP;
+        read_slowly(&mut reader, &mut vec![0; length], duration).ok()?;
+        let reply = format!(r#"{{"alreadyCertified":{{"blobId":"{blob_id}"}}}}"#);
+        answer(200, &reply).send(&mut &client)
+    });
+
+    let mut command = publish_command(&sample.path, 1, &format!("walrus+http://{host}"), "");
+    run_publish(fast_clock::with_speedup(&mut command, PUBLISHER_SPEEDUP));
+}
+
+#[test]
+fn upload_to_a_walrus_publisher_ends_if_the_publisher_stays_silent() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let sample = Sample::new(dir.path(), 1000, 1);
+    let publisher = Scripted::start(|_| answer(0, ""));
+
+    let mut command = publish_command(&sample.path, 1, &format!("walrus+{}", publisher.url()), "");
+    fast_clock::with_speedup(&mut command, PUBLISHER_SPEEDUP);
+    let (has_succeeded, error) = run_in_time(command);
+    assert!(
+        !has_succeeded && error.contains("no answer in 10 minutes"),
+        "{error}"
+    );
+    assert_eq!(publisher.heads().len(), 1);
 }

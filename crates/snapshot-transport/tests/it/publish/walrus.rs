@@ -106,6 +106,14 @@ fn upload_to_a_walrus_publisher_is_retried_while_the_publisher_is_busy() {
 }
 
 #[test]
+fn upload_to_a_walrus_publisher_is_retried_after_a_timeout_of_its_proxy() {
+    let (publisher, asked) = publisher(100, &[(408, ""), (524, ""), (500, "no gas")]);
+    let error = send(&publisher, 1000).expect_err("refused").to_string();
+    assert!(error.contains("no gas"), "{error}");
+    assert_eq!(asked.lock().expect("no panic").len(), 3);
+}
+
+#[test]
 fn upload_to_a_walrus_publisher_sends_the_bearer_token_from_the_environment() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
