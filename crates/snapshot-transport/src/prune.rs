@@ -574,6 +574,7 @@ fn find_candidates(
         .epochs()
         .into_iter()
         .chain(catalog.epochs())
+        .chain(catalog.reservations.keys().copied())
         .filter(|epoch| *epoch < oldest_kept.epoch && is_eligible(epoch))
         .filter(|epoch| !is_pinned(epoch) && !with_certificate.contains(epoch))
         .collect()

@@ -2,10 +2,12 @@
 
 #[cfg(feature = "database")]
 mod azure;
+mod bucket;
 mod credentials;
 mod google;
 #[cfg(feature = "database")]
 mod node;
+mod races;
 mod remote_stores;
 
 use std::fs::{self, Permissions};

@@ -17,12 +17,13 @@ use snapshot_format::{BlobId, Epoch, InvalidBlobsDigest};
 pub(super) const FORMAT: &str = "blob-snapshot-catalog-1";
 
 /// The names of the fields of [`Document`].
-const KNOWN_FIELDS: [&str; 5] = [
+const KNOWN_FIELDS: [&str; 6] = [
     "format",
     "snapshots",
     "invalid_blobs",
     "out_of_order",
     "nodes",
+    "reservations",
 ];
 
 /// The top-level JSON object. It is generic so that its entries can be parsed with or without their
@@ -41,6 +42,9 @@ pub(super) struct Document<Snapshot, List, Origin> {
     /// this field when it rewrites a catalog.
     #[serde(default = "BTreeMap::new", skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) nodes: BTreeMap<String, BTreeMap<Epoch, Origin>>,
+    /// The epochs whose files are being written.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) reservations: BTreeMap<Epoch, Reservation>,
 }
 
 /// A catalog without its unknown fields.
@@ -61,6 +65,18 @@ pub struct CatalogEntry {
     pub n_shards: u16,
     /// Whether the store also has a certificate for the snapshot.
     pub certified: bool,
+}
+
+/// Keeps other publishers from writing different files for an epoch, in a store without locks. A
+/// publisher adds it just before it writes the files, and removes it when it lists them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reservation {
+    pub(crate) blob_id: BlobId,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) invalid_blobs: Option<InvalidBlobsDigest>,
+    /// The ID of the publishing node, if the snapshot has an origin.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) node: Option<String>,
 }
 
 /// An epoch's list of invalid blobs.
@@ -200,6 +216,7 @@ impl UnknownFields {
                 .collect(),
             out_of_order: document.out_of_order,
             nodes: document.nodes.into_iter().map(extend_node).collect(),
+            reservations: document.reservations,
         };
         let mut json = serde_json::to_vec_pretty(&Extended::new(extended, Some(&self.top_level)))
             .expect("all keys are strings or numbers");

@@ -20,7 +20,7 @@ use snapshot_file::publish::{AtomicFile, PublishError, Replace};
 use snapshot_file::space::{self, SpaceError};
 use snapshot_format::Epoch;
 
-use super::{Snapshot, Store, StoreError};
+use super::{Snapshot, Staged, Store, StoreError};
 use crate::catalog::{CATALOG, Catalog, Files};
 use crate::location::{Purpose, explain_missing_directory};
 use crate::net;
@@ -124,6 +124,11 @@ impl<'a> DirectoryStore<'a> {
 
     /// Creates a temporary file for `name`, and its directory if that is missing.
     fn create(&self, name: &str) -> Result<AtomicFile, StoreError> {
+        self.create_directory_of(name)?;
+        Ok(AtomicFile::create(&self.root.join(name), Replace::Allow)?)
+    }
+
+    fn create_directory_of(&self, name: &str) -> Result<(), StoreError> {
         let path = self.root.join(name);
         let directory = parent(&path);
         if !directory.is_dir() {
@@ -131,7 +136,17 @@ impl<'a> DirectoryStore<'a> {
             self.with_context("create the directory of", name, created)?;
             self.grant_access(directory);
         }
-        Ok(AtomicFile::create(&path, Replace::Allow)?)
+        Ok(())
+    }
+
+    /// Gives a staged snapshot its `name`.
+    ///
+    /// An anonymous file does not keep its directory from being removed with the epoch's last file.
+    /// So the directory may have to be created again, and `file` would sync only the removed one.
+    fn commit_staged(&self, file: AtomicFile, name: &str) -> Result<(), StoreError> {
+        self.create_directory_of(name)?;
+        self.append_and_commit(file, name, &[])?;
+        self.with_context("sync", name, sync_dir(parent(&self.root.join(name))))
     }
 
     /// Lets other users read the new file or directory at `path` if they may read the store. A web
@@ -231,13 +246,23 @@ impl Store for DirectoryStore<'_> {
     }
 
     fn send(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<(), StoreError> {
+        self.stage(name, snapshot)?()
+    }
+
+    fn stage<'s>(
+        &'s self,
+        name: &'s str,
+        snapshot: &'s Snapshot<'_>,
+    ) -> Result<Staged<'s>, StoreError> {
         let mut file = self.create(name)?;
         file.reserve(snapshot.size)?;
         for piece in self.pieces("copying", snapshot) {
             let piece = self.with_context("copy the snapshot to", name, piece)?;
             file.append(&piece)?;
         }
-        self.append_and_commit(file, name, &[])
+        // The commit would sync too, but other publishers wait for it.
+        file.sync()?;
+        Ok(Box::new(move || self.commit_staged(file, name)))
     }
 
     fn put(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError> {
@@ -314,6 +339,10 @@ impl Store for DirectoryStore<'_> {
             return Ok(());
         }
         self.append_and_commit(file, CATALOG, &catalog.to_json())
+    }
+
+    fn has_lock(&self) -> bool {
+        true
     }
 }
 

@@ -39,6 +39,10 @@ pub struct Snapshot<'a> {
     pub blob_id: BlobId,
 }
 
+/// A snapshot that was sent to a store, but is not visible there yet. Calling this commits the
+/// file, which replaces any existing file. Dropping it leaves the store unchanged.
+pub type Staged<'a> = Box<dyn FnOnce() -> Result<(), StoreError> + 'a>;
+
 /// A directory or bucket that snapshots are published to.
 ///
 /// File names are relative to the store, with `/` between directories. Files are written
@@ -76,6 +80,16 @@ pub trait Store: Display {
     /// Writes a snapshot, and replaces any existing file.
     fn send(&self, name: &str, snapshot: &Snapshot<'_>) -> Result<(), StoreError>;
 
+    /// Does the slow part of [`Self::send`], so that the caller can still decide not to write the
+    /// file. By default, all the work is left to the commit.
+    fn stage<'s>(
+        &'s self,
+        name: &'s str,
+        snapshot: &'s Snapshot<'_>,
+    ) -> Result<Staged<'s>, StoreError> {
+        Ok(Box::new(move || self.send(name, snapshot)))
+    }
+
     /// Writes a small file, and replaces any existing file.
     fn put(&self, name: &str, bytes: &[u8]) -> Result<(), StoreError>;
 
@@ -105,11 +119,16 @@ pub trait Store: Display {
 
     /// Applies `change` to the catalog, without losing concurrent changes by other writers.
     /// `change` may therefore be called again with a newer catalog. If `change` fails, the catalog
-    /// stays as it is.
+    /// stays as it is. `change` may call the other methods.
     fn update(
         &self,
         change: &mut dyn FnMut(&mut Catalog) -> Result<(), StoreError>,
     ) -> Result<(), StoreError>;
+
+    /// Whether [`Self::update`] makes other writers wait while `change` runs.
+    fn has_lock(&self) -> bool {
+        false
+    }
 }
 
 /// Why something could not be published to a store, or removed from it.

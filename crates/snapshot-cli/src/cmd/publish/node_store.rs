@@ -49,7 +49,8 @@ pub(super) fn reconcile(
 ) -> Result<Reconciled, StoreError> {
     let mut withdrawn = BTreeSet::new();
     let mut too_new_to_withdraw = BTreeSet::new();
-    if holdings.is_outdated(&catalog) {
+    let is_outdated = holdings.is_outdated(&catalog);
+    if is_outdated {
         for epoch in holdings.withdrawals(&catalog) {
             if has_newer_file(store, &catalog, epoch)? {
                 too_new_to_withdraw.insert(epoch);
@@ -66,14 +67,21 @@ pub(super) fn reconcile(
                     withdrawn.insert(epoch);
                 }
             }
+            catalog.cancel_reservations(|key| holdings.has_abandoned(key));
         })?;
         if !dry_run {
-            remove_unlisted(store, &catalog)?;
+            // Another node may be publishing. The files are listed before the catalog is read
+            // again, so that catalog lists or reserves any new epoch among them.
+            let names = store.list()?.into_iter().map(|(name, _)| name).collect();
+            store.update(&mut |current| remove_unlisted(store, current, &names))?;
         }
     }
 
+    // A new key is added together with the node's snapshot, so that a refused run changes nothing.
+    let is_added_later =
+        !is_outdated && holdings.is_new_to(&catalog) && holdings.snapshot.is_some();
     let is_key_current = holdings.has_adopted(&catalog);
-    if !is_key_current {
+    if !is_key_current && !is_added_later {
         catalog = update_catalog(store, catalog, dry_run, |catalog| holdings.adopt(catalog))?;
     }
 
@@ -121,9 +129,13 @@ fn update_catalog(
 }
 
 /// Deletes the metadata file and the list of invalid blobs of each epoch that `catalog` does not
-/// have. The snapshot file stays, so that the operator can examine it.
-fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreError> {
-    let names: BTreeSet<String> = store.list()?.into_iter().map(|(name, _)| name).collect();
+/// list or reserve. The snapshot file stays, so that the operator can examine it. `names` are the
+/// store's files.
+fn remove_unlisted(
+    store: &dyn Store,
+    catalog: &Catalog,
+    names: &BTreeSet<String>,
+) -> Result<(), StoreError> {
     // The files of an epoch are named `EPOCH/FILE`.
     let epoch_of = |name: &String| name.split('/').next()?.parse().ok();
     let epochs: BTreeSet<Epoch> = names.iter().filter_map(epoch_of).collect();
@@ -132,7 +144,9 @@ fn remove_unlisted(store: &dyn Store, catalog: &Catalog) -> Result<(), StoreErro
         let files = Files::of(epoch);
         // A certified epoch is never withdrawn. If it is not listed, the catalog was lost, and its
         // files must stay so that `prune` can list it again.
-        let is_withdrawn = catalog.get(epoch).is_none() && !names.contains(&files.certificate);
+        let is_withdrawn = catalog.get(epoch).is_none()
+            && !catalog.is_reserved(epoch)
+            && !names.contains(&files.certificate);
         if is_withdrawn && !has_newer_file(store, catalog, epoch)? {
             // A withdrawal also removes the epoch's list from the catalog. If the catalog still has
             // the list, then the list was published without a snapshot, and must stay.

@@ -4,9 +4,9 @@ use std::os::unix::fs::FileExt as _;
 
 use futures_util::TryStreamExt as _;
 use object_store::path::Path;
-use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt as _, Result};
+use object_store::{Error, MultipartUpload, ObjectStore, ObjectStoreExt as _, Result};
 
-use crate::bucket::{is_absent, local};
+use crate::bucket::{is_absent, lacks_parts, local};
 use crate::store::Snapshot;
 
 /// Completes `upload`, which has all parts of `snapshot`. The file then appears at `path`.
@@ -18,11 +18,19 @@ pub(super) async fn complete_upload(
 ) -> Result<()> {
     match upload.complete().await {
         Ok(_) => Ok(()),
-        // The library repeats the request if the answer is lost. If the first request has taken
-        // effect, the upload no longer exists.
-        Err(error) if is_absent(&error) && has_bytes_of(store, path, snapshot).await? => Ok(()),
+        Err(error) if is_upload_gone(&error) && has_bytes_of(store, path, snapshot).await? => {
+            Ok(())
+        }
         Err(error) => Err(error),
     }
+}
+
+/// Whether the upload no longer exists. Its file may have arrived all the same:
+///
+/// - The library repeats the request if the answer is lost, and the first may have taken effect.
+/// - Azure discards an upload when another publisher completes an upload of the same file.
+fn is_upload_gone(error: &Error) -> bool {
+    is_absent(error) || lacks_parts(error)
 }
 
 /// Whether the file at `path` has exactly the bytes of `snapshot`. Its size and attributes would

@@ -31,8 +31,10 @@ fn publish_despite(code: &'static str, rejections: usize) -> (Output, bool) {
         match request.method.as_str() {
             // The snapshot is small, so its upload has only one part.
             "PUT" => {
-                let is_conditional =
-                    name == "catalog.json" && request.header("if-none-match").is_some();
+                let condition = request
+                    .header("if-none-match")
+                    .or(request.header("if-match"));
+                let is_conditional = name == "catalog.json" && condition.is_some();
                 if is_conditional && conditional_writes.fetch_add(1, Ordering::Relaxed) < rejections
                 {
                     return scripted::answer(400, &format!("<Error><Code>{code}</Code></Error>"));
@@ -51,7 +53,8 @@ fn publish_despite(code: &'static str, rejections: usize) -> (Output, bool) {
     let output = publish_command(&sample.path, 7, BUCKET_URL, &server.host).output();
     let is_unconditional = |head: &String| {
         let head = head.to_lowercase();
-        head.starts_with("put") && head.contains("catalog.json") && !head.contains("if-none-match")
+        let has_condition = head.contains("if-none-match") || head.contains("if-match");
+        head.starts_with("put") && head.contains("catalog.json") && !has_condition
     };
     let heads = server.heads();
     (output.expect("started"), heads.iter().any(is_unconditional))

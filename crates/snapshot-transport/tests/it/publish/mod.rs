@@ -12,6 +12,7 @@ mod passing_faults;
 pub(crate) mod program;
 mod proxy;
 mod prune;
+mod races;
 mod scrub;
 pub(crate) mod servers;
 mod silence;
