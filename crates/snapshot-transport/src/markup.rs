@@ -85,6 +85,7 @@ pub(crate) fn is_binary(decoded: &str) -> bool {
     // A message in Latin-1 has a few invalid bytes, but is still readable.
     let is_mostly_ascii = text.chars().filter(char::is_ascii).count() * 2 > text.chars().count();
 
-    let has_controls = text.contains(|c: char| c.is_control() && !c.is_whitespace());
+    // ESC starts a color in a text that was meant for a terminal.
+    let has_controls = text.contains(|c: char| c.is_control() && !c.is_whitespace() && c != '\x1b');
     has_controls || (has_invalid_bytes && !is_mostly_ascii)
 }
