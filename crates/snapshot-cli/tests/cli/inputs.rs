@@ -16,9 +16,9 @@ mod hints;
 #[cfg(feature = "database")]
 mod incomplete_history;
 mod limits;
-mod links;
 #[cfg(feature = "database")]
 mod linked_checkpoints;
+mod links;
 #[cfg(feature = "database")]
 mod locked_databases;
 #[cfg(feature = "database")]

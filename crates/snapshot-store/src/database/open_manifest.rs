@@ -38,7 +38,7 @@ fn require_complete(path: &Path, open: &Path, named: &Path) -> Result<(), OpenEr
     let manifest = rocksdb_logs::read_manifest_log(named, source)?;
 
     // The node's other databases, such as `events`, have manifests of the same names.
-    require_families(path, &manifest, &[ColumnFamily::PerObjectBlobInfo.into()])?;
+    require_families(path, &manifest, &[ColumnFamily::PerObjectBlobInfo])?;
     for family in manifest.families.values() {
         require_family_files(path, family)?;
     }

@@ -229,7 +229,7 @@ impl Mirrors<'_> {
                 Err(error @ (SourceError::Status { .. } | SourceError::Answer { .. }))
                     if has_no_catalog =>
                 {
-                    self.give_up_on(index, error)
+                    self.give_up_on(index, error);
                 }
                 _ => {}
             }

@@ -42,8 +42,8 @@ impl Node {
     /// Starts a node that has slivers in an SST file, in a closed log, and in its newest log.
     fn start(host: &Host) -> Self {
         host.succeeds("rm -r db/events; cp -a db/. events; mv events db/");
-        let events = make_database(&db_path(host).join("events"), &ColumnFamily::ALL);
-        let mut db = make_database(&db_path(host), &ColumnFamily::ALL);
+        let events = make_database(&db_path(host).join("events"), &ColumnFamily::REQUIRED);
+        let mut db = make_database(&db_path(host), &ColumnFamily::REQUIRED);
         host.succeeds("cmp db/CURRENT db/events/CURRENT");
         for name in [SLIVERS, METADATA] {
             if db.cf_handle(name).is_none() {
@@ -125,7 +125,7 @@ fn assert_rescued(page: &mut Page, host: &Host, node: Node) {
     let checked = page.run(host, HEADING, 1);
     assert!(!checked.contains("warning"), "{checked}");
 
-    let db = make_database(&db_path(host), &ColumnFamily::ALL);
+    let db = make_database(&db_path(host), &ColumnFamily::REQUIRED);
     let slivers = db.cf_handle(SLIVERS).expect("a column family");
     let rows = db.iterator_cf(slivers, IteratorMode::Start);
     assert_eq!(rows.map_while(Result::ok).count(), written as usize);

@@ -25,6 +25,10 @@ pub(super) struct StateLock {
 impl StateLock {
     /// Waits for the lock on the file `path`. If that file cannot be created, or its file system
     /// has no locks, nothing is locked: a record that is not saved is certainly lost.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a wait for a lock cannot be interrupted"
+    )]
     pub(super) fn take(path: &Path) -> Result<Self> {
         let Ok(file) = open(path) else {
             return Ok(Self { _file: None });
