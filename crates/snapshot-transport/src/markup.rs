@@ -75,7 +75,7 @@ pub(crate) fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Whether a `decoded` response is not text. No message quotes such a response: it is unreadable,
-/// and may have a secret in a form that is not recognized, such as UTF-16 without a byte order mark.
+/// and may have a secret in a form that is not recognized, such as unmarked UTF-16.
 pub(crate) fn is_binary(decoded: &str) -> bool {
     // A response may be cut off inside a character, which then decodes as invalid.
     let text = decoded

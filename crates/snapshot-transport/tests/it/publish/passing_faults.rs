@@ -1,4 +1,4 @@
-//! Tests that one passing fault of a bucket does not end a publication, and that a lasting one does.
+//! Tests that one passing fault of a bucket does not end a publication, but a lasting one does.
 
 use std::process::Output;
 
