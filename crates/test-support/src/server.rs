@@ -2,7 +2,7 @@
 //! [`Fault`] for each request.
 
 use std::collections::BTreeMap;
-use std::io::{BufReader, Read as _, Write as _};
+use std::io::{self, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -279,4 +279,21 @@ fn file_answer(file: &[u8], range: Option<(usize, usize)>, fault: Fault) -> Opti
         206
     };
     Some(Answer(status, headers, body.into()))
+}
+
+/// Fills `buffer` at a steady speed, which takes at least `duration`.
+pub fn read_slowly(
+    reader: &mut impl io::Read,
+    buffer: &mut [u8],
+    duration: Duration,
+) -> io::Result<()> {
+    const STEPS: u32 = 100;
+
+    let step_size = buffer.len().div_ceil(STEPS as usize);
+    for piece in buffer.chunks_mut(step_size) {
+        #[expect(clippy::disallowed_methods, reason = "the slowness is simulated")]
+        thread::sleep(duration / STEPS);
+        reader.read_exact(piece)?;
+    }
+    Ok(())
 }

@@ -36,7 +36,7 @@ pub(crate) fn parse_decimal_blob_id(text: &str) -> Result<BlobId, String> {
     from_decimal(text).map_or_else(|| parse_expected_blob_id(text), Ok)
 }
 
-/// Parses a blob ID as the chain has it: a number of 256 bits, whose little-endian bytes are the ID.
+/// Parses a blob ID as the chain has it: a 256-bit number whose little-endian bytes are the ID.
 fn from_decimal(text: &str) -> Option<BlobId> {
     // `BigUint` also accepts `+` and `_`, and takes quadratic time for a long number.
     let is_number = text.bytes().all(|byte| byte.is_ascii_digit());

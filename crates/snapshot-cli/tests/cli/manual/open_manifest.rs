@@ -4,7 +4,6 @@
 
 use std::path::PathBuf;
 use std::thread;
-use std::time::Duration;
 
 use node_tables::ColumnFamily;
 use snapshot_store::Db;
@@ -107,7 +106,7 @@ fn run_script(page: &mut Page, host: &Host, code: i32, on_stop: impl FnOnce()) -
     thread::scope(|scope| {
         let script = scope.spawn(|| page.exits(code, host, HEADING, 0));
         while !script.is_finished() && !stop_request.exists() {
-            thread::sleep(Duration::from_millis(10));
+            thread::yield_now();
         }
         if stop_request.exists() {
             on_stop();

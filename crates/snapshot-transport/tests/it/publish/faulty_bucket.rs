@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use test_support::fast_clock;
 use test_support::scripted::{Answer, Request, answer, listen, with_header};
+use test_support::server::read_slowly;
 use twox_hash::XxHash3_64;
 
 use crate::server::Files;
-use crate::sockets::{read_slowly, reset};
+use crate::sockets::reset;
 
 pub(crate) const URL: &str = "s3://bucket";
 

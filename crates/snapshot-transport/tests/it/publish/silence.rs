@@ -11,6 +11,7 @@ use snapshot_format::Epoch;
 use snapshot_transport::CATALOG;
 use test_support::fast_clock;
 use test_support::scripted::{Request, Scripted, answer, listen};
+use test_support::server::read_slowly;
 
 use super::common::Sample;
 use super::faulty_bucket::{Fault, FaultyBucket, URL};
@@ -19,7 +20,6 @@ use super::program::{fetch_command, publish_command, run_publish};
 use crate::for_each_parallel;
 use crate::server::Files;
 use crate::snapshots::made;
-use crate::sockets::read_slowly;
 
 /// On this clock, the ten minutes of a Walrus publisher take four seconds.
 const PUBLISHER_SPEEDUP: u32 = 150;
