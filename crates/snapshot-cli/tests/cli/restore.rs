@@ -263,8 +263,7 @@ fn restore_warns_if_it_cannot_set_the_owner_of_the_database_files() {
     let is_root = test_support::is_root_or_skip();
     for dry in [&["--dry-run"][..], &[]] {
         let mut command = as_nobody(dir.path());
-        command.arg("restore").arg(&file).arg(expecting(&file));
-        command.args(dry).arg("--db");
+        command.arg("restore").arg(&file).args(dry).arg("--db");
         let said = run(command.arg(dir.path().join("new"))).exits(0).stderr;
         let warned = said.contains("cannot set the owner and group");
         assert_eq!(warned, is_root, "{said}");
@@ -278,7 +277,8 @@ fn restore_warns_if_it_cannot_set_the_owner_of_the_database_files() {
     let _ = chown(&db, Some(65534), Some(65534));
     for dry in [&["--dry-run"][..], &[]] {
         let mut command = as_nobody(dir.path());
-        command.arg("restore").arg(&file).args(dry).arg("--db");
+        command.arg("restore").arg(&file).arg(expecting(&file));
+        command.args(dry).arg("--db");
         let said = run(command.arg(&db).arg("--replace-tables"))
             .exits(0)
             .stderr;

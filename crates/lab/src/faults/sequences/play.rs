@@ -65,12 +65,13 @@ impl Setup {
 
         shrink(&worker.fixtures.dir.join("db"))?;
         add_agreeing_snapshot(worker)?;
+        add_lists(worker)?;
         let networks = Networks::publish(worker.fixtures)?;
         reset(worker)?;
         let first_state = State::observe(worker)?;
         ensure!(first_state.status.is_ok(), "{:?}", first_state.status);
 
-        let repair = format!("restore b.bin --db db {REPAIR_FLAGS} --keep-old");
+        let repair = format!("{} {REPAIR_FLAGS} --keep-old", restore_command("b.bin"));
         Ok(Self {
             first_state,
             networks,
@@ -101,12 +102,35 @@ fn add_agreeing_snapshot(worker: &Worker<'_>) -> Result<()> {
     Ok(fs::write(fixtures.join("reference"), output.stdout)?)
 }
 
+/// Writes the list of invalid blobs for each snapshot. After a restore without its list, `status`
+/// always fails, and so could not show whether it notices other faults.
+fn add_lists(worker: &Worker<'_>) -> Result<()> {
+    for (db, snapshot) in [("db", "a.bin"), ("b-db", "b.bin")] {
+        let arguments = format!("invalid-blobs {db} --snapshot {snapshot} -o {snapshot}.list");
+        let mut command = Command::new(&worker.fixtures.blob_snapshot);
+        command.args(arguments.split(' '));
+        crate::output(command.current_dir(&worker.fixtures.dir))?;
+    }
+    Ok(())
+}
+
+fn restore_command(snapshot: &str) -> String {
+    format!("restore {snapshot} --invalid-blobs {snapshot}.list --db db")
+}
+
 /// Gives the worker a stopped node's database, two snapshots, and the inputs of `status`.
 fn reset(worker: &Worker<'_>) -> Result<()> {
     let case = worker.case_dir();
     crate::remove(&case)?;
     fs::create_dir(&case)?;
-    for name in ["db", "a.bin", "b.bin", "reference"] {
+    for name in [
+        "db",
+        "a.bin",
+        "a.bin.list",
+        "b.bin",
+        "b.bin.list",
+        "reference",
+    ] {
         crate::copy(&worker.fixtures.dir.join(name), &case.join(name), |_| false)?;
     }
 
@@ -163,7 +187,7 @@ impl<'a> Player<'a> {
     }
 
     fn restore(&self, restore: Restore, state: &State) -> Result<Run> {
-        let mut arguments = format!("restore {} --db db", restore.snapshot);
+        let mut arguments = restore_command(restore.snapshot);
         if state.has_database() {
             arguments += &format!(" {REPAIR_FLAGS}");
             if restore.keeps_old {
