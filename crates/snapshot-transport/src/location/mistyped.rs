@@ -48,13 +48,14 @@ fn advice_on_slashes(text: &str, purpose: Purpose) -> Option<String> {
         return None;
     }
 
-    // Credentials are masked only as they were typed, so they must not be repeated in another form.
-    let may_have_credentials = address.contains('@');
+    // Without a slash, the output masks credentials only together with the scheme before them. So
+    // the corrected URL would reveal them.
+    let may_reveal_credentials = address == rest && address.contains('@');
 
     if BUCKET_SCHEMES.contains(&scheme) {
         // Backup tools also write `s3:SERVER/BUCKET` and `gs:BUCKET:/PREFIX`.
         let is_plain_bucket = !first_part.is_empty() && !first_part.contains(['.', ':']);
-        let address = if is_plain_bucket && !may_have_credentials {
+        let address = if is_plain_bucket && !may_reveal_credentials {
             address
         } else {
             "BUCKET/PREFIX"
@@ -74,7 +75,7 @@ fn advice_on_slashes(text: &str, purpose: Purpose) -> Option<String> {
     let is_web_server = scheme.starts_with("http");
     Some(match purpose {
         Purpose::Writing if is_web_server => READ_ONLY.to_owned(),
-        _ if may_have_credentials => format!("a URL has two slashes: start it with {scheme}://"),
+        _ if may_reveal_credentials => format!("a URL has two slashes: start it with {scheme}://"),
         _ => format!("a URL has two slashes: write {scheme}://{address}"),
     })
 }

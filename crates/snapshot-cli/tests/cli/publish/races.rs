@@ -2,6 +2,7 @@
 //! other publisher.
 
 use std::fs;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use snapshot_format::{BlobId, Epoch, EventId, InvalidBlob, InvalidBlobs, TransactionDigest};
@@ -69,6 +70,10 @@ fn points() -> impl Iterator<Item = usize> {
 struct Rival {
     outcome: Outcome,
     has_changed_files: bool,
+    /// The files that the bucket had when the rival ended.
+    files: Files,
+    /// Whether one of them was missing later, even briefly.
+    has_lost_file: AtomicBool,
 }
 
 /// Runs `slow`, and runs [`RIGHT`] before the first of its requests that `is_overtaken`. Returns
@@ -88,8 +93,15 @@ fn overtake(
                 Rival {
                     outcome: shared.run(&path, &line(RIGHT)),
                     has_changed_files: shared.files() != before,
+                    files: shared.files(),
+                    has_lost_file: AtomicBool::new(false),
                 }
             });
+        }
+        if let Some(rival) = result.get() {
+            let files = shared.files();
+            let is_missing = rival.files.keys().any(|name| !files.contains_key(name));
+            rival.has_lost_file.fetch_or(is_missing, Ordering::Relaxed);
         }
         None
     });
@@ -97,8 +109,8 @@ fn overtake(
     Some((outcome, rival))
 }
 
-/// Lets [`RIGHT`] overtake `slow` before each request. The bucket must end as if only the winner
-/// had run. Returns the pairs of exit codes that have occurred, with that of `slow` first.
+/// Lets [`RIGHT`] overtake `slow` at each of the [`points`]. The bucket must end as if only the
+/// winner had run. Returns the pairs of exit codes that have occurred, with that of `slow` first.
 fn race(slow: Publisher) -> Vec<(i32, i32)> {
     let dir = with_files();
     let [if_slow_wins, if_rival_wins] = [slow, RIGHT].map(|publisher| alone(&dir, publisher));
@@ -120,6 +132,7 @@ fn race(slow: Publisher) -> Vec<(i32, i32)> {
         };
         assert!(bucket.files() == *expected, "{context}");
         assert!(has_rival_won || !rival.has_changed_files, "{context}");
+        assert!(!rival.has_lost_file.load(Ordering::Relaxed), "{context}");
         assert!(!bucket.has_unfinished_upload(), "{context}");
         codes.extend(outcome.code.zip(rival.outcome.code));
     }

@@ -35,6 +35,18 @@ pub(super) fn epochs_in(bucket: &FaultyBucket, sample: &Sample) -> Vec<Epoch> {
     assert_complete(&|name| files.get(name).cloned(), &[sample])
 }
 
+/// The files of a bucket in which epoch 6 is out of order. Publishing epoch 8 deletes its marker.
+pub(super) fn files_with_marker(sample: &Sample) -> Files {
+    files_with(sample, &[7, 6])
+}
+
+/// Asserts that epoch 8 was published to a bucket that had [`files_with_marker`].
+#[track_caller]
+pub(super) fn assert_published_after_marker(bucket: &FaultyBucket, sample: &Sample) {
+    assert_eq!(epochs_in(bucket, sample), [6, 7, 8].map(Epoch));
+    assert!(!bucket.state().files.contains_key("6/OUT_OF_ORDER"));
+}
+
 pub(super) fn writes_catalog(request: &Request) -> bool {
     request.method == "PUT" && request.path.ends_with(CATALOG)
 }
@@ -47,7 +59,7 @@ fn publish_to_a_bucket_survives_one_fault_in_any_request() {
 
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
-    let files = files_with(&sample, &[7]);
+    let files = files_with_marker(&sample);
     let healthy = FaultyBucket::start(files.clone(), |_, _| Fault::Nothing);
     assert!(publish_to(&healthy, &sample, 8).status.success());
     let requests = healthy.state().requests.clone();
@@ -71,7 +83,7 @@ fn publish_to_a_bucket_survives_one_fault_in_any_request() {
             "{fault:?} in {}{output:?}",
             request.head
         );
-        assert_eq!(epochs_in(&bucket, &sample), [Epoch(7), Epoch(8)]);
+        assert_published_after_marker(&bucket, &sample);
     });
 }
 

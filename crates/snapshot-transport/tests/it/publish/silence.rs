@@ -15,7 +15,9 @@ use test_support::server::read_slowly;
 
 use super::common::Sample;
 use super::faulty_bucket::{Fault, FaultyBucket, URL};
-use super::passing_faults::{epochs_in, files_with, publish_to, writes_catalog};
+use super::passing_faults::{
+    assert_published_after_marker, epochs_in, files_with_marker, publish_to, writes_catalog,
+};
 use super::program::{fetch_command, publish_command, run_publish};
 use crate::for_each_parallel;
 use crate::server::Files;
@@ -65,7 +67,7 @@ fn publish_asks_a_bucket_again_if_it_goes_silent() {
 
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
-    let files = files_with(&sample, &[7]);
+    let files = files_with_marker(&sample);
     let cases: [(Fault, IsChosen); 6] = [
         (Fault::Silent, |request| request.number == 0),
         (Fault::Silent, is_part),
@@ -81,7 +83,7 @@ fn publish_asks_a_bucket_again_if_it_goes_silent() {
         let command = publish_command(&sample.path, 8, URL, &bucket.host);
         let (has_succeeded, error) = run_in_time(command);
         assert!(has_succeeded && bucket.count(is_chosen) > 0, "{error}");
-        assert_eq!(epochs_in(&bucket, &sample), [Epoch(7), Epoch(8)]);
+        assert_published_after_marker(&bucket, &sample);
     });
 }
 
