@@ -9,7 +9,7 @@ use snapshot_file::Progress;
 use snapshot_file::publish::Replace;
 use snapshot_format::{Epoch, InvalidBlobs};
 use snapshot_transport::{
-    CATALOG, Catalog, Files, Options, Snapshot, Staged, Store, StoreError, publish_with,
+    CATALOG, Catalog, Files, Options, Snapshot, Staged, Store, StoreError, publish, publish_with,
 };
 
 use super::common::{NO_REPLACE, Sample, assert_complete, empty_store, with_list};
@@ -204,4 +204,29 @@ fn publish_replaces_a_snapshot_of_which_only_the_metadata_is_left() {
     let replacement = Publisher(&second, &list, REPLACE);
     assert!(replacement.run(&store));
     replacement.assert_published(&store);
+}
+
+/// Release 0.15.2 could leave such a store after a race.
+#[test]
+fn publish_with_force_drops_the_list_of_an_epoch_whose_files_contradict_the_catalog() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [listed, stored] = [1, 2].map(|seed| Sample::new(dir.path(), 1000, seed));
+    let progress = Progress::new();
+    let files = Files::of(EPOCH);
+
+    for (name, chosen) in [("listed", &listed), ("stored", &stored)] {
+        let root = dir.path().join(name);
+        let store = empty_store(root.clone(), &progress);
+        assert!(Publisher(&listed, &list(1), NO_REPLACE).run(&store));
+        fs::copy(&stored.path, root.join(&files.snapshot)).expect("copied");
+        fs::write(root.join(&files.metadata), stored.metadata.to_bytes()).expect("written");
+
+        publish(&store, &chosen.parcel(EPOCH.0), REPLACE).expect("published");
+
+        let read = |name: &str| fs::read(root.join(name)).ok();
+        assert_eq!(assert_complete(&read, &[chosen]), [EPOCH]);
+        let catalog = store.catalog().expect("a catalog");
+        assert_eq!(catalog.invalid_blobs(EPOCH), None, "{name}");
+        assert_eq!(read(&files.list), None, "{name}");
+    }
 }
