@@ -166,6 +166,11 @@ pub enum StoreError {
         ours: BlobId,
     },
     #[error(
+        "another publisher has reserved epoch {epoch} for a different snapshot (blob ID {other}), \
+         and is still running or was interrupted: find out which snapshot is right"
+    )]
+    Reserved { epoch: Epoch, other: BlobId },
+    #[error(
         "the store already has a different list of invalid blobs for epoch {epoch}: compare the \
          two lists"
     )]
@@ -194,7 +199,10 @@ impl StoreError {
     pub const fn is_verdict(&self) -> bool {
         matches!(
             self,
-            Self::Other { .. } | Self::OtherInvalidBlobs { .. } | Self::OtherCertificate { .. }
+            Self::Other { .. }
+                | Self::Reserved { .. }
+                | Self::OtherInvalidBlobs { .. }
+                | Self::OtherCertificate { .. }
         )
     }
 
