@@ -79,6 +79,21 @@ fn alarm_outlasts_a_run_during_the_copy() {
 }
 
 #[test]
+fn alarm_follows_a_copy_that_was_begun_before_the_damage_and_finished_after_it() {
+    let host = stopped_node();
+    shell(&host, "mkdir new; cp db/IDENTITY new/");
+    corrupt_log(&host);
+    assert_alarm(&host, "1");
+
+    shell(
+        &host,
+        "mv db old; mv new db; rm old/IDENTITY; cp -R old/* db/",
+    );
+    drop(host.open("db"));
+    assert_alarm(&host, "1");
+}
+
+#[test]
 fn alarm_does_not_pass_to_a_backup_from_earlier_in_the_damaged_run() {
     let host = stopped_node();
     if !has_creation_times_or_skip(&host) {
