@@ -300,7 +300,7 @@ fn commands_do_not_stop_a_node_that_may_have_the_only_copy_of_a_file() {
         |host| {
             delete(host, |name| {
                 name.starts_with("MANIFEST-") || name.ends_with(".sst")
-            })
+            });
         },
         |host| fs::write(manifest(host), [7; 100]).expect("written"),
         |host| delete(host, |name| name.ends_with(".sst")),
