@@ -31,7 +31,7 @@ impl Bench {
         add_shards(large.as_ref(), shards, sliver_files)?;
         let snapshot = "./much-metadata/snapshot.bin";
         tasks::create_snapshot(large.as_ref(), Framing::Counted, snapshot)?;
-        let inputs = format!("{snapshot} {}", List::of(large)?.options());
+        let inputs = List::of(large)?.repair_inputs(snapshot)?;
 
         let small = "./much-metadata/small";
         crate::copy(large.as_ref(), small.as_ref(), crate::is_immutable)?;

@@ -31,6 +31,7 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum as _;
+use snapshot_file::{Hashing, Progress, decode_file_versioned};
 use snapshot_format::{Framing, InvalidBlobs, InvalidBlobsDigest};
 
 use crate::bench::machine::Machine;
@@ -267,6 +268,17 @@ impl List {
     fn options(&self) -> String {
         let Self { path, digest } = self;
         format!("--invalid-blobs={path} --expect-invalid-blobs={digest}")
+    }
+
+    /// The arguments for a repair with `snapshot` and this list. A counted file has no checksum, so
+    /// the repair needs its digest.
+    fn repair_inputs(&self, snapshot: &str) -> Result<String> {
+        let file = snapshot.as_ref();
+        let digest = decode_file_versioned(file, Hashing::File, &Progress::new(), |_| {})?.digest;
+        Ok(format!(
+            "{snapshot} --expect-digest={digest} {}",
+            self.options()
+        ))
     }
 }
 

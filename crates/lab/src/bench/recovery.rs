@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::json;
-use snapshot_file::{Hashing, Progress, decode_file_versioned};
 use snapshot_format::BlobId;
 
 use crate::bench::loopback::{self, FullNode};
@@ -84,14 +83,7 @@ impl Bench {
         let many_shards = &self.node_database(100, 0)?;
         let many_files = &self.node_database(100, files)?;
 
-        // A counted file has no checksum, so a repair needs its digest.
-        let file = snapshot.as_ref();
-        let summary = decode_file_versioned(file, Hashing::File, &Progress::new(), |_| {})?;
-        let list_options = self.node_list()?.options();
-        let inputs = format!(
-            "{snapshot} --expect-digest={} {list_options}",
-            summary.digest
-        );
+        let inputs = self.node_list()?.repair_inputs(snapshot)?;
         let replace = |db: &String| Task::Replace(db.into(), inputs.clone());
         let [on_few, on_many] = self.compare(snapshot, &[few_shards, many_shards].map(replace))?;
         let what = "restore --replace-tables, 100 shards vs 3";

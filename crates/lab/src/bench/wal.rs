@@ -46,7 +46,7 @@ impl Bench {
         add_shards(idle.as_ref(), shards, sliver_files)?;
         let snapshot = "./small.bin";
         tasks::create_snapshot(idle.as_ref(), Framing::Counted, snapshot)?;
-        let list_options = List::of(idle)?.options();
+        let inputs = List::of(idle)?.repair_inputs(snapshot)?;
 
         // The snapshot to publish has no list of invalid blobs, so `publish` must read the list
         // from the node's database.
@@ -68,7 +68,7 @@ impl Bench {
                 read,
             })
         };
-        let repair_task = |db: &str| Task::Replace(db.into(), format!("{snapshot} {list_options}"));
+        let repair_task = |db: &str| Task::Replace(db.into(), inputs.clone());
         let publishing = compare(publish_task(busy)?, publish_task(idle)?)?;
         let repairing = compare(repair_task(busy), repair_task(idle))?;
         crate::remove(busy.as_ref())?;
