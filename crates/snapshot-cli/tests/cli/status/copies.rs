@@ -78,6 +78,7 @@ fn status_does_not_warn_of_a_changed_snapshot_if_the_database_was_recreated() {
 #[test]
 fn status_does_not_warn_of_a_changed_snapshot_if_the_node_was_repaired() {
     use crate::support::databases::{object_id, row};
+    use crate::support::expecting;
     use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT};
 
     const STATUS: &str = "status --config node.yaml --reference reference --state s --n-shards 10";
@@ -96,8 +97,11 @@ fn status_does_not_warn_of_a_changed_snapshot_if_the_node_was_repaired() {
         fs::remove_dir_all(host.path(CHECKPOINT)).expect("removed");
         host.run(STATUS).exits(1);
 
-        host.run("restore peer.bin --db db --replace-tables")
-            .exits(0);
+        let proof = expecting(&host.path("peer.bin"));
+        host.run(&format!(
+            "restore peer.bin {proof} --db db --replace-tables"
+        ))
+        .exits(0);
         if runs_between {
             host.run(STATUS).exits(0);
         }
