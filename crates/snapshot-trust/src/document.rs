@@ -15,6 +15,8 @@ pub const MAX_DOCUMENT: usize = 32 << 20;
 pub enum DocumentError {
     #[error("it is larger than the limit of {} MiB", MAX_DOCUMENT >> 20)]
     TooLong,
+    #[error("it has bytes that are not text: save it as UTF-8")]
+    NotText,
     /// The document is not JSON, or has other fields. The source names line and column.
     #[error(
         "{}it does not have the fields of {expected}",
@@ -52,6 +54,9 @@ pub(crate) fn read<T: DeserializeOwned>(
     }
     // Editors on Windows put a byte order mark before the text, and PowerShell writes UTF-16.
     // `decode` follows that mark, and removes it.
-    let (text, ..) = UTF_8.decode(document);
+    let (text, _, has_invalid_bytes) = UTF_8.decode(document);
+    if has_invalid_bytes {
+        return Err(DocumentError::NotText);
+    }
     serde_json::from_str(&text).map_err(|source| DocumentError::Json { expected, source })
 }
