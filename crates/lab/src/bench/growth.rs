@@ -39,7 +39,7 @@ impl Bench {
                     "digest" => (db, format!("{db} --epoch={EPOCH}")),
                     "verify" => (file, file.clone()),
                     "diff" => (file, format!("{file} {file}")),
-                    "restore" => (file, format!("{file} --db {OUTPUT}")),
+                    "restore" => (file, format!("{file} --without-cursor --db {OUTPUT}")),
                     "check" => (db, format!("{db} --scratch-dir .")),
                     _ => unreachable!(),
                 };
