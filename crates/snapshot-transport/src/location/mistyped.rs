@@ -11,7 +11,7 @@ const WEB_SCHEMES: [&str; 4] = ["http", "https", "walrus+http", "walrus+https"];
 
 const READ_ONLY: &str = "a web server is read-only: use the directory or bucket that it serves";
 
-/// What the location is used for. A web server cannot be written to.
+/// Whether a location is read or written. Hints differ, because a web server is read-only.
 #[derive(Clone, Copy)]
 pub(crate) enum Purpose {
     Reading,

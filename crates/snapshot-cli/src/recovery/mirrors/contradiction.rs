@@ -1,6 +1,6 @@
 //! Keeps `bootstrap` from installing a snapshot if the chain has certified another for its epoch.
 //!
-//! That can happen only with a proof from the command line: a blob ID or a certificate. The chain
+//! The two can disagree only if the command line gives a blob ID or a certificate. The chain
 //! has the blob ID of a counted file, for the network's number of shards. A blob ID for another
 //! framing or number of shards differs even if the rows are right.
 

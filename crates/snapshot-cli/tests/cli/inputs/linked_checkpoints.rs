@@ -35,7 +35,7 @@ fn has_majority(host: &Host, inputs: &str) -> bool {
 fn linked_checkpoints_do_not_outvote_another_node() {
     let inputs = format!("{CHECKPOINT} {KEPT} {CORRECT}");
     assert!(!has_majority(&wrong_node_with_copy("-al"), &inputs));
-    // Nothing tells separate files from those of a second node.
+    // A copy without hard links cannot be distinguished from a second node's checkpoint.
     assert!(has_majority(&wrong_node_with_copy("-a"), &inputs));
 }
 

@@ -24,7 +24,7 @@ const ROTATE: &str = "mv $M $M.1; cp $M.1 $M";
 const MOVE_AWAY: &str = "mv $M bin/; cp bin/MANIFEST-* $M";
 
 pub(super) fn play(page: &mut Page, layout: Layout) {
-    // That layout runs the script in a user namespace, from which the node's files are invisible.
+    // `MountPoint` runs the script in a user namespace, which hides the node's open files.
     if layout != Layout::MountPoint {
         rescue(page, layout, REPLACE);
     }

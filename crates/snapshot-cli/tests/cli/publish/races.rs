@@ -110,7 +110,8 @@ fn overtake(
 }
 
 /// Lets [`RIGHT`] overtake `slow` at each of the [`points`]. The bucket must end as if only the
-/// winner had run. Returns the pairs of exit codes that have occurred, with that of `slow` first.
+/// winner had run. Returns the pairs of exit codes that have occurred. The first code in a
+/// pair belongs to `slow`.
 fn race(slow: Publisher) -> Vec<(i32, i32)> {
     let dir = with_files();
     let [if_slow_wins, if_rival_wins] = [slow, RIGHT].map(|publisher| alone(&dir, publisher));

@@ -41,7 +41,7 @@ fn status_agrees_with_a_sealed_digest_of_the_nodes_rows() {
     }
 }
 
-/// Replaces the node's snapshot with that of the next boundary.
+/// Replaces the node's snapshot with a snapshot of the next epoch.
 fn pass_boundary(host: &Host) {
     let mut next = fs::read(host.path(OWN)).expect("copied");
     // The epoch is the first field of the header.

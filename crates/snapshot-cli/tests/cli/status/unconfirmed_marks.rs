@@ -27,7 +27,7 @@ fn publish_empty_list(host: &Host, store: &str) {
     .exits(0);
 }
 
-/// Replaces the node's snapshot with that of the next boundary.
+/// Replaces the node's snapshot with a snapshot of the next epoch.
 fn pass_boundary(host: &Host) {
     let mut next = fs::read(host.path(SNAPSHOT)).expect("a snapshot");
     // The epoch is the first field of the header. The database has reached its event.
