@@ -3,11 +3,11 @@
 //! The test's process is the node. It closes the database when the script calls `systemctl stop`.
 
 use std::path::PathBuf;
-use std::thread;
+use std::{env, thread};
 
 use node_tables::ColumnFamily;
 use snapshot_store::Db;
-use snapshot_store::rocksdb::{IteratorMode, Options};
+use snapshot_store::rocksdb::{IteratorMode, Options, WaitForCompactOptions};
 
 use super::host::{Host, Layout};
 use super::page::Page;
@@ -61,6 +61,12 @@ impl Node {
         node.db.put_cf(metadata, [1; 32], "row").expect("written");
         node.db.flush_cf(metadata).expect("flushed");
         node.write();
+
+        // Opening the fixture starts compactions, which would change the files under the test.
+        for db in [&node.db, &node.events] {
+            db.wait_for_compact(&WaitForCompactOptions::default())
+                .expect("compacted");
+        }
         node
     }
 
@@ -98,6 +104,22 @@ fn db_path(host: &Host) -> PathBuf {
 
 fn damage(host: &Host, commands: &str) {
     host.succeeds(&format!("M=db/$(cat db/CURRENT); {commands}"));
+}
+
+/// Runs `test`, the body of the calling test, in a process of its own. Otherwise, the manifests
+/// that other tests have moved or deleted would be among the node's open files.
+fn in_own_process(test: impl FnOnce()) {
+    const IS_CHILD: &str = "MANIFEST_RESCUE_CHILD";
+    if env::var_os(IS_CHILD).is_some() {
+        return test();
+    }
+
+    let thread = thread::current();
+    let name = thread.name().expect("a test's thread has the test's name");
+    let child = test_support::child(name).env(IS_CHILD, "1").output();
+    let child = child.expect("started");
+    let failure = String::from_utf8_lossy(&child.stderr);
+    assert!(child.status.success(), "{failure}");
 }
 
 /// Runs the script, which must exit with `code`. Calls `on_stop` if the script stops the node.
@@ -154,41 +176,45 @@ fn assert_refused(page: &mut Page, host: &Host, node: Node, situation: &str) -> 
 
 #[test]
 fn manifest_rescue_keeps_every_row() {
-    let page = &mut Page::read("docs/recovery.md");
-    rescue(page, Layout::Symlink, DELETE);
-    rescue(page, Layout::Directory, ROTATE);
-    rescue(page, Layout::Directory, MOVE_AWAY);
-    rescue(page, Layout::Directory, "rm db/events/MANIFEST-* $M");
+    in_own_process(|| {
+        let page = &mut Page::read("docs/recovery.md");
+        rescue(page, Layout::Symlink, DELETE);
+        rescue(page, Layout::Directory, ROTATE);
+        rescue(page, Layout::Directory, MOVE_AWAY);
+        rescue(page, Layout::Directory, "rm db/events/MANIFEST-* $M");
+    });
 }
 
 #[test]
 fn manifest_rescue_does_not_stop_a_node_that_it_cannot_save() {
-    let page = &mut Page::read("docs/recovery.md");
-    let closed_log = "$(ls db/*.log | tail -n 2 | sed -n 1p)";
-    for situation in [
-        // The node's manifest is in place.
-        "true",
-        "rm db/events/MANIFEST-*",
-        "echo corrupt > $M",
-        // The node does not have the manifest that `CURRENT` names.
-        "cp $M db/MANIFEST-999999; echo MANIFEST-999999 > db/CURRENT; rm $M",
-        "mv $M bin/renamed; cp bin/renamed $M",
-        // Other files are affected too.
-        "rm $M db/CURRENT",
-        &format!("rm $M $(grep -l {SLIVERS} db/*.sst)"),
-        &format!("{REPLACE}; rm $(grep -l {SLIVERS} db/*.sst)"),
-        &format!("rm $M {closed_log}"),
-        &format!("rm $M; printf XX | dd of={closed_log} bs=1 seek=300 conv=notrunc"),
-        "rm $M; M=$(ls db/*.log | tail -n 1); cp $M copy; mv copy $M",
-        "find db/ -mindepth 1 -delete",
-        // The copy cannot be written.
-        "rm $M; mkdir -p db/saved-manifest/9/9",
-    ] {
-        let host = &Host::with_ten_shards(Layout::Directory);
-        let node = Node::start(host);
-        damage(host, situation);
-        assert_refused(page, host, node, situation);
-    }
+    in_own_process(|| {
+        let page = &mut Page::read("docs/recovery.md");
+        let closed_log = "$(ls db/*.log | tail -n 2 | sed -n 1p)";
+        for situation in [
+            // The node's manifest is in place.
+            "true",
+            "rm db/events/MANIFEST-*",
+            "echo corrupt > $M",
+            // The node does not have the manifest that `CURRENT` names.
+            "cp $M db/MANIFEST-999999; echo MANIFEST-999999 > db/CURRENT; rm $M",
+            "mv $M bin/renamed; cp bin/renamed $M",
+            // Other files are affected too.
+            "rm $M db/CURRENT",
+            &format!("rm $M $(grep -l {SLIVERS} db/*.sst)"),
+            &format!("{REPLACE}; rm $(grep -l {SLIVERS} db/*.sst)"),
+            &format!("rm $M {closed_log}"),
+            &format!("rm $M; printf XX | dd of={closed_log} bs=1 seek=300 conv=notrunc"),
+            "rm $M; M=$(ls db/*.log | tail -n 1); cp $M copy; mv copy $M",
+            "find db/ -mindepth 1 -delete",
+            // The copy cannot be written.
+            "rm $M; mkdir -p db/saved-manifest/9/9",
+        ] {
+            let host = &Host::with_ten_shards(Layout::Directory);
+            let node = Node::start(host);
+            damage(host, situation);
+            assert_refused(page, host, node, situation);
+        }
+    });
 }
 
 #[test]
