@@ -30,3 +30,9 @@ pub(crate) fn is_in_use(db: &Path) -> bool {
     let is_locked = matches!(lock::holder(db), Ok(LockState::Held { .. }));
     is_locked || os::database_writer(db).is_some()
 }
+
+/// Whether no process uses the database in `db`. This is false if the lock cannot be checked.
+pub(crate) fn is_stopped(db: &Path) -> bool {
+    let is_unlocked = matches!(lock::holder(db), Ok(LockState::Free | LockState::Absent));
+    is_unlocked && os::database_writer(db).is_none()
+}

@@ -122,9 +122,12 @@ pub(crate) fn is_rocksdb_file(name: &str) -> bool {
 
 fn is_left_by_node(name: &str) -> bool {
     let is_node_file = ["events", "event_blob_writer", RestoreRecord::FILE].contains(&name);
-    // The files of a discarded database are moved into a directory with such a name.
-    let is_moved_aside = name.starts_with("broken-") || name.starts_with("wiped-");
-    is_node_file || is_moved_aside || is_rocksdb_file(name)
+    is_node_file || is_moved_aside(name) || is_rocksdb_file(name)
+}
+
+/// Whether `name` is that of a directory into which the files of a discarded database are moved.
+pub(crate) fn is_moved_aside(name: &str) -> bool {
+    name.starts_with("broken-") || name.starts_with("wiped-")
 }
 
 pub(crate) fn names_in(dir: &Path) -> io::Result<Vec<String>> {

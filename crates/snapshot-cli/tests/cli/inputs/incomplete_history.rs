@@ -6,8 +6,8 @@
 use node_tables::{ColumnFamily, NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus};
 use snapshot_format::Epoch;
 
-use crate::support::contents;
 use crate::support::real_node::{Host, SNAPSHOT};
+use crate::support::{NOT_RUNNING, contents};
 
 const CAUSE: &str = "has incomplete history: it started on an empty database";
 const BOOTSTRAP: &str = "bootstrap --config node.yaml --peer peer";
@@ -139,5 +139,5 @@ fn status_accepts_a_database_without_a_storage_pool_table() {
     let pools = ColumnFamily::StoragePoolInfo.name();
     host.open("db").drop_cf(pools).expect("dropped");
 
-    assert_eq!(host.run(STATUS).exits(0).stderr, "");
+    assert_eq!(host.run(STATUS).exits(0).stderr, NOT_RUNNING);
 }

@@ -6,8 +6,8 @@ use node_tables::ColumnFamily;
 use snapshot_store::Db;
 
 use crate::support::databases::db_options;
-use crate::support::names;
 use crate::support::real_node::{Host, SNAPSHOT};
+use crate::support::{NOT_RUNNING, names};
 
 const STATUS: &str = "status --config node.yaml --reference reference --state state --n-shards 10";
 const PUBLISH: &str = "publish --config node.yaml --to store";
@@ -144,7 +144,7 @@ fn status_suggests_a_repair_dry_run_if_rocksdb_rejects_the_wal() {
         reset_node(&host);
         let log = host.path("db").join(flush_one_family(&host, family));
         // The state now has a result from before the damage.
-        assert_eq!(host.run(STATUS).exits(0).stderr, "");
+        assert_eq!(host.run(STATUS).exits(0).stderr, NOT_RUNNING);
 
         let mut bytes = fs::read(&log).expect("a log");
         let last = bytes.pop().expect("a record");

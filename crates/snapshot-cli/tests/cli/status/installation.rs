@@ -8,7 +8,7 @@ use serde_json::json;
 use super::Node;
 use crate::outputs::unwritable::set_mode;
 use crate::support::real_node::{Host, SNAPSHOT};
-use crate::support::{Outcome, cleaned, run, unpack};
+use crate::support::{NOT_RUNNING, Outcome, cleaned, run, unpack};
 
 const CONFIG: &str = "--config /opt/walrus/config/walrus-node.yaml";
 /// A private network, which has no public servers.
@@ -107,7 +107,7 @@ fn status_finds_the_database_through_a_symlinked_snapshot_directory() {
         let status =
             || host.run("status --config node.yaml --peer peer --state state --n-shards 10");
 
-        assert_eq!(status().exits(code).stderr.is_empty(), code == 0);
+        assert_eq!(status().exits(code).stderr == NOT_RUNNING, code == 0);
 
         fs::rename(host.path("real/CURRENT"), host.path("CURRENT")).expect("moved");
         assert!(status().exits(1).text().contains("has no file CURRENT"));

@@ -28,14 +28,14 @@ impl Node {
         node
     }
 
-    fn restored_from(file: &str) -> Self {
+    pub(super) fn restored_from(file: &str) -> Self {
         let node = Self::before_restore();
         node.run(&format!("restore {file} --db db {WITH_LIST}"))
             .exits(0);
         node
     }
 
-    fn restored_through_pipe(file: &str) -> Self {
+    pub(super) fn restored_through_pipe(file: &str) -> Self {
         let node = Self::before_restore();
         let bytes = fs::read(node.dir().join(file)).expect("read");
         let mut restore = blob_snapshot();

@@ -3,11 +3,11 @@
 
 #[cfg(feature = "database")]
 pub(crate) use self::with_rocksdb::{
-    earlier_database, has_had_rocksdb_repair, lacks_marks, read_manifest,
+    backups, earlier_database, has_had_rocksdb_repair, lacks_marks, read_manifest,
 };
 #[cfg(not(feature = "database"))]
 pub(crate) use self::without_rocksdb::{
-    earlier_database, has_had_rocksdb_repair, lacks_marks, read_manifest,
+    backups, earlier_database, has_had_rocksdb_repair, lacks_marks, read_manifest,
 };
 
 /// The facts in one reading of the current manifest.
@@ -52,6 +52,20 @@ mod with_rocksdb {
         let backup = snapshot_store::restore::kept(&db.canonicalize().ok()?);
         backup.exists().then_some(backup)
     }
+
+    /// Returns the backups next to `db` and inside it. [`earlier_database`] looks only where this
+    /// process could create a backup, and the timer's service may write in neither place.
+    pub(crate) fn backups(db: &Path) -> Vec<PathBuf> {
+        let Ok(db) = db.canonicalize() else {
+            return Vec::new();
+        };
+        let backup = snapshot_store::restore::kept(&db);
+        let name = backup.file_name().unwrap_or_default();
+
+        let mut places = vec![db.with_file_name(name), db.join(name)];
+        places.retain(|place| place.exists());
+        places
+    }
 }
 
 #[cfg(not(feature = "database"))]
@@ -75,5 +89,9 @@ mod without_rocksdb {
 
     pub(crate) const fn earlier_database(_: &Path) -> Option<PathBuf> {
         None
+    }
+
+    pub(crate) const fn backups(_: &Path) -> Vec<PathBuf> {
+        Vec::new()
     }
 }
