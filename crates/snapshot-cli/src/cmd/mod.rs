@@ -55,7 +55,8 @@ const HELP: &str = with_exit_codes!(
     "  blob-snapshot publish --config walrus-node.yaml --to /srv/snapshots\n",
     "  blob-snapshot compare node-a/checkpoint_epoch_11 node-b/checkpoint_epoch_11\n",
     "\n",
-    "For the options and examples of a command, run: blob-snapshot <COMMAND> --help"
+    "For the options and examples of a command, run: blob-snapshot <COMMAND> --help\n",
+    "Messages cite the manual as docs/PAGE.md. It is installed in /usr/share/doc/blob-snapshot."
 );
 
 /// Check and repair a Walrus storage node's blob info tables, using snapshots of them.

@@ -79,7 +79,7 @@ fn bootstrap_creates_a_database_from_a_mirror() {
     assert!(
         done.text().contains(
             "--replace-tables --peer STORE` (replace STORE with the URL that another operator \
-             publishes to); then start the node"
+             publishes to)\nnext: 2. start the node\n"
         ),
         "{}",
         done.text()

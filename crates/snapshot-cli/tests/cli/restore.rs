@@ -60,7 +60,7 @@ fn restore_then_create_reproduces_the_snapshot() {
         let db = dir.path().join(name);
         let outcome = run(&mut restore_without_cursor(&fixture(name), &db)).exits(0);
         assert!(outcome.text().contains("318 rows"), "{}", outcome.text());
-        let starts = outcome.text().contains("; then start the node");
+        let starts = outcome.text().contains("next: 2. start the node");
         let unknown = outcome
             .stderr
             .contains("a node cannot resume from these tables");

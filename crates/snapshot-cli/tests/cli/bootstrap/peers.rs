@@ -132,17 +132,18 @@ fn bootstrap_trusts_no_snapshot_or_invalid_blob_list_without_a_majority_of_peers
     let cause = "has a list of invalid blobs for epoch 6 (only these list one: b)";
     assert!(outcome.stderr.contains(cause), "{outcome:?}");
     assert!(
-        outcome.text().contains("next: if the committee"),
+        outcome.text().contains("next: 1. if the committee"),
         "{outcome:?}"
     );
     assert_complete(dir.path(), follow(dir.path(), &outcome.text()));
 }
 
-/// Runs the first command that the last line of `advice` quotes.
+/// Runs the first command that `advice` quotes in its first step, or else in its last line.
 #[track_caller]
 pub(super) fn follow(dir: &Path, advice: &str) -> Outcome {
-    let last_line = advice.lines().last().expect("advice");
-    let quoted = last_line.split('`').nth(1).expect("a command");
+    let first_step = advice.lines().find(|line| line.starts_with("next: 1. "));
+    let line = first_step.or(advice.lines().last()).expect("advice");
+    let quoted = line.split('`').nth(1).expect("a command");
     command(dir, quoted.strip_prefix("blob-snapshot ").expect("ours"))
 }
 

@@ -13,13 +13,9 @@ fn bootstrap(host: &Host, options: &str) -> Outcome {
     .exits(0)
 }
 
-fn last_line(outcome: &Outcome) -> String {
-    outcome
-        .text()
-        .lines()
-        .next_back()
-        .expect("a line")
-        .to_owned()
+fn next_steps(outcome: &Outcome) -> String {
+    let text = outcome.text();
+    text[text.find("next: ").expect("a next step")..].to_owned()
 }
 
 #[test]
@@ -37,7 +33,7 @@ fn bootstrap_tells_the_user_if_the_new_database_is_not_where_the_node_expects_it
         let is_warning = dry_run.contains("warning: the node's storage_path");
         assert_eq!(is_warning, exists, "{dry_run}");
 
-        let next = last_line(&bootstrap(&host, "--db rehearsal"));
+        let next = next_steps(&bootstrap(&host, "--db rehearsal"));
         assert!(next.contains(&storage_path), "{next}");
         assert!(!next.contains("start the node"), "{next}");
 
@@ -62,7 +58,7 @@ fn bootstrap_does_not_warn_if_the_nodes_storage_path_is_a_symlink_to_the_new_dat
             "{}",
             outcome.stderr
         );
-        assert!(last_line(&outcome).starts_with("next: start the node"));
+        assert!(next_steps(&outcome).starts_with("next: 1. start the node"));
     }
 }
 
@@ -82,5 +78,5 @@ fn bootstrap_does_not_warn_if_the_nodes_storage_path_is_a_path_inside_a_containe
         "{}",
         outcome.stderr
     );
-    assert!(last_line(&outcome).starts_with("next: start the node"));
+    assert!(next_steps(&outcome).starts_with("next: 1. start the node"));
 }
