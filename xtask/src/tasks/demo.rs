@@ -98,8 +98,8 @@ fn run_manual(sh: &Shell, checkout: &Path) -> Result<()> {
 /// Runs the code blocks of `text`, which is Markdown from the file `name`.
 ///
 /// The first block sets up the shell, so it runs again before each other block. An `sh` block must
-/// succeed. A `console` block has a comparison and its output: the command must print that output,
-/// and exit with code 1 because the nodes differ.
+/// succeed. A `console` block has a command and its output: the command must print that output. A
+/// comparison must exit with code 1, because the nodes differ.
 fn run_blocks(sh: &Shell, name: &str, text: &str) -> Result<()> {
     let fenced = text.split("```").skip(1).step_by(2);
     let mut blocks = fenced.filter(|block| !block.starts_with("yaml"));
@@ -122,8 +122,10 @@ fn run_blocks(sh: &Shell, name: &str, text: &str) -> Result<()> {
         let script = format!("{preparation}{command} 2>&1");
         let output = cmd!(sh, "sh -ec {script}").ignore_status().output()?;
         let printed = String::from_utf8(output.stdout)?;
+        let is_comparison = !command.starts_with("blob-snapshot digest ");
+        let exit_code = i32::from(is_comparison);
         ensure!(
-            output.status.code() == Some(1) && is_excerpt(shown, &printed),
+            output.status.code() == Some(exit_code) && is_excerpt(shown, &printed),
             "{name} is outdated: `{command}` ends with {}, and prints:\n{printed}",
             output.status
         );

@@ -57,7 +57,7 @@ require_content() {
 # Undoes a repair from its backup, with the commands below "Going back" in docs/recovery.md.
 go_back() {
     local commands
-    commands=$(sed -n '/^### Going back/,/^```$/p' "$repository/docs/recovery.md" | sed '1,/^```sh/d; $d')
+    commands=$(sed -n '/^## Going back/,/^ *```$/p' "$repository/docs/recovery.md" | sed '1,/^ *```sh/d; $d')
     bash -euc "$(sed -E 's|/opt/walrus/db|disk/db|g; s/sudo( -u walrus)? //g' <<< "$commands")" > /dev/null
 }
 

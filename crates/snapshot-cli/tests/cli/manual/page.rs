@@ -55,7 +55,8 @@ impl Page {
             let (end, _) = fence.expect("a closing fence");
             let (script, output) = match language {
                 "console" => {
-                    let command = lines[start + 1].strip_prefix("$ ").expect("a prompt");
+                    let command = lines[start + 1].trim_start().strip_prefix("$ ");
+                    let command = command.expect("a prompt");
                     (command.to_owned(), Some(start + 2..end))
                 }
                 _ if NOT_COMMANDS.contains(&language) => continue,

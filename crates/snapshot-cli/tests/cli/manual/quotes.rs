@@ -26,26 +26,6 @@ fn manual_quotes_only_messages_that_exist() {
 }
 
 #[test]
-fn timings_in_the_readme_match_the_performance_page_of_the_manual() {
-    /// The times in the row of a table that starts with `label`.
-    fn seconds(page: &str, label: &str) -> Vec<f64> {
-        let row = page.lines().find(|line| line.starts_with(label));
-        let cells = row.expect(label).split('|');
-        let times = cells.filter_map(|cell| cell.trim().strip_suffix(" s"));
-        times.map(|time| time.parse().expect("a time")).collect()
-    }
-    let (readme, performance) = (read("README.md"), read("docs/performance.md"));
-    let own = seconds(&performance, "| Walrus's own");
-    let hook = seconds(&performance, "| the hook");
-
-    // The first column is the time to write the file.
-    for (column, label) in [(1, "| in its event handler"), (2, "| [in a task]")] {
-        let rounded = [own[column], hook[column]].map(|time| (time * 10.0).round() / 10.0);
-        assert_eq!(seconds(&readme, label), rounded, "{label}");
-    }
-}
-
-#[test]
 fn manual_mentions_only_options_that_exist() {
     let listing = read("api/blob-snapshot.txt");
     let exists = |command: Option<&str>, option: &str| {

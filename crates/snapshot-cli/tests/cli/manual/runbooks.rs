@@ -3,11 +3,13 @@
 
 use std::fs;
 
+use node_tables::ColumnFamily;
 use serde_json::{Value, json};
 
 use super::host::{Host, Layout, STORE, TESTNET};
 use super::page::Page;
 use super::{PAGES, lost_metadata};
+use crate::support::databases::make_database;
 
 const DIST: &str = "needs the release files and root; `cargo xtask dist --test` installs them";
 
@@ -36,7 +38,7 @@ fn commands_in_the_readme_work() {
         let top = "Blob info snapshots for Walrus storage nodes";
         page.skip(top, 0, "apt install", DIST);
         page.skip(top, 1, "cargo xtask", "builds and runs this test");
-        for block in 0..4 {
+        for block in 0..6 {
             page.leave_to_demo("Compare checkpoints", block);
         }
         page.skip(
@@ -65,6 +67,7 @@ fn commands_on_the_operations_page_of_the_manual_work() {
         host.succeeds("test -x /usr/local/bin/blob-snapshot");
 
         host.become_like_testnet();
+        let _running_node = make_database(&host.home().join("db"), &ColumnFamily::REQUIRED);
         page.run(host, "Check your node", 0);
         page.skip("Monitoring", 0, "apt install", DIST);
         page.run(host, "Monitoring", 1);
@@ -132,7 +135,7 @@ fn commands_on_the_recovery_page_of_the_manual_work() {
         super::open_manifest::play(page, layout);
         let heading = "Save the writes of a running node";
         page.skip(heading, 0, "local-admin", "needs a running Walrus node");
-        page.skip("Start the node", 0, "curl", "needs a running Walrus node");
+        page.skip("Start the node", 1, "curl", "needs a running Walrus node");
     });
 }
 
@@ -223,6 +226,8 @@ fn lost_database(page: &mut Page, host: &Host) {
     assert_eq!(host.succeeds("files_in db/broken-*"), broken);
     page.run(host, "A lost database", 3);
     host.succeeds("node_was stop; has_rows_of $V2; has_events");
+    let verdict = page.run(host, "Start the node", 0);
+    assert!(verdict.contains("is pending"), "{verdict}");
 
     // The disk is new, and the old disk is readable.
     host.succeeds("cp -a db/event* /mnt/old; empty_disk; mkdir db/lost+found");
@@ -232,7 +237,9 @@ fn lost_database(page: &mut Page, host: &Host) {
 
     let restored = host.succeeds("files_in db");
     page.run(host, "If the node does not recover", 0);
-    host.succeeds("node_was stop stop start; test ! -e db/events; test -d db/event_blob_writer");
+    host.succeeds(
+        "node_was stop start stop start; test ! -e db/events; test -d db/event_blob_writer",
+    );
     assert_eq!(host.succeeds("files_in db"), restored);
 }
 
@@ -256,15 +263,25 @@ fn rehearsal(page: &mut Page, host: &Host) {
 }
 
 fn without_peers(page: &mut Page, host: &Host) {
+    const HEADING: &str = "Recover without peers";
+
     host.stop_certifying();
     host.succeeds(
         "cp $V1 db/blob_info_snapshots/snapshot_epoch_11.bin; cp $V1 snapshot_epoch_11.bin",
     );
-    page.run(host, "Invalid blobs", 0);
-    host.succeeds("empty_disk");
-    let output = page.run(host, "Recover without peers", 0);
-    assert!(!output.contains("warning"), "{output}");
+    page.run(host, HEADING, 0);
+
+    host.miss_an_event();
+    let repair = "--replace-tables --keep-old";
+    let dry_run = page.run_with_option(host, HEADING, 1, &format!("{repair} --dry-run"));
+    assert!(dry_run.contains("preflight passed"), "{dry_run}");
+    page.run_with_option(host, HEADING, 1, repair);
     // Version 1 with its list gives the rows and marks of version 2.
+    host.succeeds("has_rows_of $V2; has_events");
+
+    host.succeeds("empty_disk; rm -rf $(realpath db).old");
+    let output = page.run(host, HEADING, 1);
+    assert!(!output.contains("warning"), "{output}");
     host.succeeds("has_rows_of $V2");
 }
 
