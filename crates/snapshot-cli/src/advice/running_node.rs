@@ -31,8 +31,14 @@ pub(crate) fn is_in_use(db: &Path) -> bool {
     is_locked || os::database_writer(db).is_some()
 }
 
-/// Whether no process uses the database in `db`. This is false if the lock cannot be checked.
-pub(crate) fn is_stopped(db: &Path) -> bool {
-    let is_unlocked = matches!(lock::holder(db), Ok(LockState::Free | LockState::Absent));
+/// Whether it is evident that no process uses the database in `db`. A missing file `LOCK` is
+/// evidence only if the database `may_lack_lock`, because it may have been deleted under a node
+/// that this user cannot see.
+pub(crate) fn is_stopped(db: &Path, may_lack_lock: bool) -> bool {
+    let is_unlocked = match lock::holder(db) {
+        Ok(LockState::Free) => true,
+        Ok(LockState::Absent) => may_lack_lock,
+        Ok(LockState::Held { .. }) | Err(_) => false,
+    };
     is_unlocked && os::database_writer(db).is_none()
 }

@@ -60,7 +60,7 @@ impl OtherStoragePath {
         }
     }
 
-    /// Returns the last instruction for the operator, which replaces the advice to start the node.
+    /// Returns the step that must precede a start of the node.
     pub(crate) fn next_step(&self) -> String {
         let path = Escaped(self.path.display());
         let db = Escaped(self.db.display());
@@ -70,10 +70,7 @@ impl OtherStoragePath {
             "unless this was a rehearsal, or the node's container has that directory at its \
              storage_path"
         };
-        format!(
-            "{exceptions}, set storage_path to {db}, or move or mount the database at {path}; only \
-             then continue with docs/recovery.md"
-        )
+        format!("{exceptions}, set storage_path to {db}, or move or mount the database at {path}")
     }
 }
 

@@ -275,6 +275,7 @@ fn without_peers(page: &mut Page, host: &Host) {
     let repair = "--replace-tables --keep-old";
     let dry_run = page.run_with_option(host, HEADING, 1, &format!("{repair} --dry-run"));
     assert!(dry_run.contains("preflight passed"), "{dry_run}");
+    assert!(dry_run.contains(HEADING), "{dry_run}");
     page.run_with_option(host, HEADING, 1, repair);
     // Version 1 with its list gives the rows and marks of version 2.
     host.succeeds("has_rows_of $V2; has_events");

@@ -91,11 +91,11 @@ fn recovery_notes_name_each_stage_of_a_running_or_stopped_node() {
         ),
         (
             NodeStatus::Active,
-            "Active, and waiting for its next epoch boundary",
+            "Active and waiting for its next epoch boundary",
         ),
         (
             NodeStatus::Standby,
-            "in Standby, and waiting for its next epoch boundary",
+            "in Standby and waiting for its next epoch boundary",
         ),
     ] {
         let running = node.start();
@@ -107,7 +107,7 @@ fn recovery_notes_name_each_stage_of_a_running_or_stopped_node() {
 
         drop(running);
         let expected = format!(
-            "the node is not running; when it stopped before event {LATER_EVENT}, it was {activity}"
+            "the node is not running; it was {activity}, and its next event is {LATER_EVENT}"
         );
         assert_eq!(node.notes("pending"), [expected]);
     }
@@ -132,6 +132,10 @@ fn recovery_notes_end_once_the_node_has_passed_a_boundary() {
 
     drop(running);
     assert_eq!(node.notes("agrees"), ["the node is not running"]);
+
+    // The file may have been deleted under a node that this user cannot see.
+    fs::remove_file(node.dir().join("db/LOCK")).expect("removed");
+    assert_eq!(node.notes("agrees"), [""; 0]);
 }
 
 #[test]
@@ -160,6 +164,15 @@ fn recovery_notes_name_leftovers_only_after_the_node_has_recovered_and_agrees() 
     node.pass_boundary();
     assert!(!names_leftovers(node.notes("agrees")));
 
+    // A later release of the node may have further stages.
+    let statuses = running
+        .cf_handle(NODE_STATUS_FAMILY)
+        .expect("a column family");
+    running
+        .put_cf(statuses, NODE_STATUS_KEY, [99])
+        .expect("written");
+    assert!(!names_leftovers(node.notes("agrees")));
+
     advance(&running, NodeStatus::Active);
     for name in LEFTOVERS {
         let path = format!("/{name}");
@@ -172,4 +185,21 @@ fn recovery_notes_name_leftovers_only_after_the_node_has_recovered_and_agrees() 
         assert!(!is_named(), "{name}");
     }
     assert_eq!(node.notes("agrees"), [""; 0]);
+}
+
+#[test]
+fn recovery_notes_do_not_take_a_copied_snapshot_for_progress() {
+    let node = Node::restored_from("11.bin");
+    let copies = node.dir().join("copies");
+    fs::create_dir(&copies).expect("created");
+    fs::copy(
+        node.dir().join("12.bin"),
+        copies.join("snapshot_epoch_12.bin"),
+    )
+    .expect("copied");
+
+    let stderr = node
+        .status(&format!("{PEERS} --snapshot-dir copies"))
+        .stderr;
+    assert!(stderr.contains("has not started yet"), "{stderr}");
 }

@@ -59,6 +59,7 @@ mod with_rocksdb {
         let Ok(db) = db.canonicalize() else {
             return Vec::new();
         };
+        // A backup has the same name in both places.
         let backup = snapshot_store::restore::kept(&db);
         let name = backup.file_name().unwrap_or_default();
 
