@@ -226,7 +226,8 @@ fn lost_database(page: &mut Page, host: &Host) {
     assert_eq!(host.succeeds("files_in db/broken-*"), broken);
     page.run(host, "A lost database", 3);
     host.succeeds("node_was stop; has_rows_of $V2; has_events");
-    let verdict = page.run(host, "Start the node", 0);
+    page.run(host, "Start the node", 0);
+    let verdict = host.succeeds("blob-snapshot status");
     assert!(verdict.contains("is pending"), "{verdict}");
 
     // The disk is new, and the old disk is readable.
