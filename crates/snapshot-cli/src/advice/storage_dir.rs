@@ -125,7 +125,7 @@ fn is_left_by_node(name: &str) -> bool {
     is_node_file || is_moved_aside(name) || is_rocksdb_file(name)
 }
 
-/// Whether `name` is that of a directory into which the files of a discarded database are moved.
+/// Whether a directory with this `name` holds the files of a discarded database.
 pub(crate) fn is_moved_aside(name: &str) -> bool {
     name.starts_with("broken-") || name.starts_with("wiped-")
 }
