@@ -26,6 +26,8 @@ mod completions;
 mod convert;
 #[cfg(feature = "database")]
 mod create;
+#[cfg(feature = "database")]
+mod db_tool;
 mod diff;
 mod digest;
 mod dump;

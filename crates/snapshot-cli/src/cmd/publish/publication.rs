@@ -18,7 +18,8 @@ use crate::advice::mount;
 use crate::advice::verbatim::suggested;
 use crate::error::{CliError, FailureKind, Result};
 use crate::input::{
-    Blob, InputPath, Summary, note_delay, require_whole, with_store, writing_command_for_other_node,
+    Blob, InputPath, LIST_WITHOUT_THIS_PROGRAM, Summary, note_delay, require_whole, with_store,
+    writing_command_for_other_node,
 };
 use crate::output::{Escaped, Output, replace_if};
 
@@ -91,7 +92,7 @@ impl<'a> Publication<'a> {
                  of invalid blobs (first: {first}); if the list's node was restored without a \
                  complete list or has missed events, replace the list with the result of {} on \
                  another node; otherwise it is probably for another network or snapshot, so run \
-                 {}; then publish again{option}",
+                 {}; then publish again{option}; {LIST_WITHOUT_THIS_PROGRAM}",
                 foreign.len(),
                 list.blobs().len(),
                 suggested(&writing_command_for_other_node(self.epoch())),

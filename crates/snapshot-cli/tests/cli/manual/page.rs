@@ -126,6 +126,12 @@ impl Page {
         host.exits(0, &as_in_home_of_root(&script))
     }
 
+    /// Returns a block's commands, for a test that runs several blocks in one shell.
+    #[track_caller]
+    pub(super) fn script(&mut self, heading: &str, index: usize) -> String {
+        as_in_home_of_root(&self.cover(heading, index).script)
+    }
+
     /// Runs a block that must exit with `code`, and returns its output.
     #[track_caller]
     pub(super) fn exits(&mut self, code: i32, host: &Host, heading: &str, index: usize) -> String {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::host::{Host, Layout, STORE, TESTNET};
 use super::page::Page;
-use super::{PAGES, lost_metadata};
+use super::{PAGES, lost_metadata, without_peers};
 use crate::support::databases::make_database;
 
 const DIST: &str = "needs the release files and root; `cargo xtask dist --test` installs them";
@@ -130,7 +130,8 @@ fn commands_on_the_recovery_page_of_the_manual_work() {
         lost_metadata::play(page, &Host::with_ten_shards(layout));
         lost_database(page, &Host::with_ten_shards(layout));
         rehearsal(page, &Host::with_ten_shards(layout));
-        without_peers(page, &Host::with_ten_shards(layout));
+        without_peers::repair(page, &Host::with_ten_shards(layout));
+        without_peers::lost_disk(page, &Host::new(layout));
         #[cfg(target_os = "linux")]
         super::open_manifest::play(page, layout);
         let heading = "Save the writes of a running node";
@@ -261,30 +262,6 @@ fn rehearsal(page: &mut Page, host: &Host) {
 
     host.succeeds("test ! -e /srv/rehearsal; test ! -e $ROOT/walrus-node.log");
     assert_eq!(host.succeeds(node), before);
-}
-
-fn without_peers(page: &mut Page, host: &Host) {
-    const HEADING: &str = "Recover without peers";
-
-    host.stop_certifying();
-    host.succeeds(
-        "cp $V1 db/blob_info_snapshots/snapshot_epoch_11.bin; cp $V1 snapshot_epoch_11.bin",
-    );
-    page.run(host, HEADING, 0);
-
-    host.miss_an_event();
-    let repair = "--replace-tables --keep-old";
-    let dry_run = page.run_with_option(host, HEADING, 1, &format!("{repair} --dry-run"));
-    assert!(dry_run.contains("preflight passed"), "{dry_run}");
-    assert!(dry_run.contains(HEADING), "{dry_run}");
-    page.run_with_option(host, HEADING, 1, repair);
-    // Version 1 with its list gives the rows and marks of version 2.
-    host.succeeds("has_rows_of $V2; has_events");
-
-    host.succeeds("empty_disk; rm -rf $(realpath db).old");
-    let output = page.run(host, HEADING, 1);
-    assert!(!output.contains("warning"), "{output}");
-    host.succeeds("has_rows_of $V2");
 }
 
 #[test]

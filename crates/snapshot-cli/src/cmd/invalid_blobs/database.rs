@@ -1,85 +1,26 @@
-//! `invalid-blobs`: writes the list of invalid blobs that a restored node needs with a version 1
-//! snapshot.
+//! Builds the list from a node's database or a checkpoint.
 //!
-//! A *complete* list has every blob that was declared invalid before the list's epoch. The list of
-//! a node that may not know them all is labeled *partial*.
-//!
-//! A node knows all these blobs only once it has reached that epoch. Two things show how far it is:
-//! the [`Position`], which is the event cursor and the epochs that its database records, and the
-//! [`Labels`], which are the values in a checkpoint's name and `BOUNDARY` file.
+//! A node knows all blobs of a list only once it has reached the list's epoch. Two things show how
+//! far it is: the [`Position`], which is the event cursor and the epochs that its database records,
+//! and the [`Labels`], which are the values in a checkpoint's name and `BOUNDARY` file.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use clap::{Args, ValueHint};
 use node_tables::ColumnFamily;
 use snapshot_file::lock::{self, LockState};
 use snapshot_file::{Hashing, SnapshotReader, Unit};
 use snapshot_format::{BlobId, CommonFields, Epoch, Event, InvalidBlobs, SectionId};
 use snapshot_store::{Database, InvalidBlobsScanError, TableView};
 
-use crate::args::short_help::ShortHelp as _;
-use crate::args::{DatabaseArg, OpenArgs};
-use crate::error::{CliError, Result, with_exit_codes};
+use super::InvalidBlobsArgs;
+use crate::error::{CliError, Result};
 use crate::input::node_marks::{self, Incompleteness, not_reached, require_reached};
-use crate::input::{
-    Access, Boundary, Input, InputPath, Labels, ListReport, Position, open_families, read_labels,
-};
-use crate::output::{Content, DocumentReport, Escaped, ForceArg, Output, OutputPath};
+use crate::input::{Access, Boundary, Input, Labels, Position, open_families, read_labels};
+use crate::output::{Escaped, Output};
 
-pub(crate) const HELP: &str = with_exit_codes!(
-    "The network can declare a blob invalid. A version 1 snapshot does not record this, so a \
-     restore needs this list: pass it to `restore --invalid-blobs`. A version 2 snapshot needs no \
-     list.\n",
-    "\n",
-    "The list has every blob that was declared invalid before the epoch, and the node can keep \
-     running. Every healthy node that has reached the epoch writes the same file: compare the \
-     files with `digest`.\n",
-    "\n",
-    "Examples:\n",
-    "  blob-snapshot invalid-blobs /opt/walrus/db --epoch 11 \\\n",
-    "      --output snapshot_epoch_11.invalid-blobs\n",
-    "  blob-snapshot invalid-blobs /opt/walrus/db \\\n",
-    "      --snapshot snapshot_epoch_11.bin --output snapshot_epoch_11.invalid-blobs"
-);
-
-const DB_HELP: &str = "Checkpoint, or database of a running or stopped node";
-
-#[derive(Debug, Args)]
-#[command(mut_arg("path", |db| db.help(DB_HELP).long_help(DB_HELP)))]
-pub(crate) struct InvalidBlobsArgs {
-    #[command(flatten)]
-    db: DatabaseArg,
-    /// Has no effect, because the command always lists all invalid blobs
-    #[arg(long = "all", id = "all", hide = true)]
-    _all: bool,
-    /// Snapshot that the list is for; the database can be of the same epoch or any later one
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
-    #[arg(short_help = "Snapshot that the list is for")]
-    snapshot: Option<PathBuf>,
-    /// Output file, compressed if the name ends in .zst; use - for standard output
-    #[arg(long, short, value_name = "FILE")]
-    #[arg(short_help = "Output file, compressed if the name ends in .zst")]
-    output: OutputPath,
-    #[command(flatten)]
-    force: ForceArg,
-    /// Epoch of the list [default: from the directory name or the database]
-    #[arg(long, value_name = "N", conflicts_with = "snapshot")]
-    #[arg(short_help = "Epoch of the list")]
-    epoch: Option<Epoch>,
-    #[command(flatten)]
-    open: OpenArgs,
-}
-
-pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
+pub(super) fn list(args: &InvalidBlobsArgs, out: &mut Output) -> Result<InvalidBlobs> {
     let path = args.db.path();
-    let mut inputs = vec![InputPath::of(path.to_path_buf())];
-    if let Some(snapshot) = &args.snapshot {
-        inputs.push(InputPath::of(snapshot.clone()));
-    }
-    args.output
-        .prepare(Content::InvalidBlobs, args.force, &inputs, out)?;
-
     let labels = read_labels(path, out)?;
     // Read the snapshot first to fail early: opening the database reads its WAL, which is slow.
     let boundary = match &args.snapshot {
@@ -99,14 +40,7 @@ pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
             Escaped(snapshot.display())
         ));
     }
-    let list = check_completeness(list, &database, path, out)?;
-
-    args.output.write_whole(&list.encode(), args.force, out)?;
-    let output = args.output.file().map(|path| path.display().to_string());
-    let output_name = output.as_deref().unwrap_or("standard output");
-    let content = &ListReport::from(&list);
-    out.line(format_args!("{content}\nwrote {}", Escaped(output_name)))?;
-    out.json_result(&DocumentReport { content, output })
+    check_completeness(list, &database, path, out)
 }
 
 /// Warns if the node may not know all invalid blobs. Returns `list`, labeled partial if the node
