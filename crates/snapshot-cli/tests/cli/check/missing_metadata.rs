@@ -280,3 +280,15 @@ fn certified_blob_with_metadata(node: &Db) -> BlobId {
     }
     panic!("the fixture has no such blob");
 }
+
+#[test]
+fn missing_metadata_check_names_missing_marks_as_a_possible_cause() {
+    let host = Host::new(1);
+    for (db, list) in [("db", ""), ("marked", " --invalid-blobs peer.list")] {
+        host.run(&format!("restore peer.bin --db {db}{list}"))
+            .exits(0);
+        let outcome = host.run(&format!("check {db} --missing-metadata")).exits(1);
+        let names_marks = outcome.stderr.contains("first add the marks");
+        assert_eq!(names_marks, list.is_empty(), "{outcome:?}");
+    }
+}

@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use node_tables::{NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus};
 use serde_json::Value;
 use snapshot_format::{Epoch, InvalidBlobs};
 
@@ -103,4 +104,28 @@ fn unconfirmed_marks_are_confirmed_by_version_2_only_if_another_node_writes_it_t
 
     let warnings = status(&host, "--peer peer", "agrees")["warnings"].to_string();
     assert!(!warnings.contains("without a complete list"), "{warnings}");
+}
+
+#[test]
+fn unconfirmed_marks_get_a_warning_that_fits_an_active_node_whose_leftovers_are_named() {
+    let host = restored_node(1);
+    host.copy_snapshot_to(SNAPSHOT);
+    fs::create_dir(host.path("db/broken-1700000000")).expect("created");
+    let messages = || {
+        let line = "status --config node.yaml --state state --n-shards 10 --reference reference";
+        host.run(line).exits(3).stderr
+    };
+    let recovering = messages();
+    assert!(recovering.contains("never become Active"), "{recovering}");
+    assert!(!recovering.contains("broken-"), "{recovering}");
+
+    let status = NodeStatus::Active.encode();
+    host.put("db", NODE_STATUS_FAMILY, NODE_STATUS_KEY, &status);
+    let active = messages();
+    assert!(
+        active.contains("may treat invalid blobs as valid"),
+        "{active}"
+    );
+    assert!(!active.contains("become Active"), "{active}");
+    assert!(active.contains("db/broken-1700000000"), "{active}");
 }
