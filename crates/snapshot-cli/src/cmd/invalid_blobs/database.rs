@@ -27,7 +27,7 @@ pub(super) fn list(args: &InvalidBlobsArgs, out: &mut Output) -> Result<InvalidB
         Some(snapshot) => Some(Boundary::from(SnapshotReader::open(snapshot)?.header())),
         None => None,
     };
-    let (database, list) = args.complete_list(&labels, boundary, out)?;
+    let (database, list) = args.read_list(&labels, boundary, out)?;
 
     if let Some(snapshot) = &args.snapshot
         && seems_from_other_network(&database, snapshot, out)?
@@ -64,9 +64,7 @@ fn check_completeness(
         // The node lags, but it has reached the list's epoch, so the list keeps its label.
         "may be incomplete even if it is labeled complete"
     } else {
-        // `InvalidBlobs::new` creates a partial list.
-        list = InvalidBlobs::new(list.epoch(), list.blobs().to_vec())
-            .map_err(InvalidBlobsScanError::from)?;
+        list = as_partial(&list)?;
         "may be incomplete, and is labeled partial"
     };
     out.warn(format_args!(
@@ -75,6 +73,12 @@ fn check_completeness(
         Escaped(path.display())
     ));
     Ok(list)
+}
+
+/// Returns `list` with the label "partial".
+fn as_partial(list: &InvalidBlobs) -> Result<InvalidBlobs> {
+    let partial = InvalidBlobs::new(list.epoch(), list.blobs().to_vec());
+    Ok(partial.map_err(InvalidBlobsScanError::from)?)
 }
 
 /// The number of blobs that [`seems_from_other_network`] takes from a snapshot.
@@ -125,21 +129,23 @@ fn require_events_before(path: &Path, position: &Position, boundary: Boundary) -
     require_reached(path, position, boundary)
 }
 
-/// Rejects the database in `path` if its node has not reached `epoch`, and warns if that is
-/// unknown.
-fn require_epoch(
+/// Whether the node that uses the database in `path` has certainly reached `epoch`. Fails if it
+/// certainly has not.
+fn is_epoch_confirmed(
     path: &Path,
     position: &Position,
     labels: &Labels,
     epoch: Epoch,
-    out: &mut Output,
-) -> Result<()> {
+) -> Result<bool> {
     // This is `None` unless the database is a checkpoint whose labels match its position.
     let checkpoint_epoch = labels.true_epoch(position);
     // `None` compares as less than every epoch.
-    let certainly_reached = position.epoch().max(checkpoint_epoch);
+    let certainly_reached = position
+        .epoch()
+        .max(position.restored)
+        .max(checkpoint_epoch);
     if certainly_reached >= Some(epoch) {
-        return Ok(());
+        return Ok(true);
     }
 
     // A node records an epoch when it begins to collect garbage. If it stopped just before that, it
@@ -152,18 +158,13 @@ fn require_epoch(
     if latest_possible.is_some_and(|latest| latest < epoch) && !may_be_at_boundary {
         return Err(not_reached(path, epoch));
     }
-
-    out.warn(format_args!(
-        "cannot confirm that the node that uses {} has reached epoch {epoch}, so the list may be \
-         incomplete: pass the node's snapshot of that epoch with --snapshot",
-        Escaped(path.display())
-    ));
-    Ok(())
+    Ok(false)
 }
 
 impl InvalidBlobsArgs {
-    /// Lists every invalid blob, if the node has reached the epoch.
-    fn complete_list(
+    /// Lists every invalid blob, if the node has reached the epoch. The list is partial if that is
+    /// unknown.
+    fn read_list(
         &self,
         labels: &Labels,
         boundary: Option<Boundary>,
@@ -183,11 +184,19 @@ impl InvalidBlobsArgs {
             None => self.epoch(&position, labels, out)?,
         };
         // Without a snapshot's event cursor, only the epochs can be compared.
-        if boundary.is_none_or(|boundary| boundary.next_event.is_none()) {
-            require_epoch(path, &position, labels, epoch, out)?;
-        }
+        let has_cursor = boundary.is_some_and(|boundary| boundary.next_event.is_some());
+        let is_confirmed = has_cursor || is_epoch_confirmed(path, &position, labels, epoch)?;
 
-        let list = node_marks::list_all(&database, epoch, out)?;
+        let mut list = node_marks::list_all(&database, epoch, out)?;
+        if !is_confirmed {
+            out.warn(format_args!(
+                "cannot confirm that the node that uses {} has reached epoch {epoch}, so the list \
+                 may be incomplete, and is labeled partial: to confirm the epoch, pass the node's \
+                 snapshot of that epoch with --snapshot",
+                Escaped(path.display())
+            ));
+            list = as_partial(&list)?;
+        }
         Ok((database, list))
     }
 
