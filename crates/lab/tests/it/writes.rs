@@ -18,7 +18,7 @@ fn read_only_commands_change_nothing_in_the_database_directory() {
         "inspect node",
         "check node",
         "check node --files",
-        "invalid-blobs node --all --epoch 2 -o list",
+        "invalid-blobs node --epoch 2 -o list",
     ] {
         let mut calls = blob_snapshot(dir.path(), line);
         // RocksDB calls `mkdir` for the directory itself, which exists.

@@ -144,7 +144,7 @@ fn commands_read_a_checkpoint_by_a_relative_path_without_changing_any_file() {
         "fingerprint DB",
         &get,
         "inspect DB",
-        "invalid-blobs DB --all --output -",
+        "invalid-blobs DB --output -",
         "report DB --output -",
     ];
     let places = [

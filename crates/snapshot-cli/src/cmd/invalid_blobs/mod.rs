@@ -54,9 +54,6 @@ pub(crate) struct InvalidBlobsArgs {
     #[arg(index = 2, value_name = "SECOND", value_hint = ValueHint::FilePath)]
     #[arg(short_help = "A second node's output of `db-tool`")]
     second: Option<PathBuf>,
-    /// Has no effect, because the command always lists all invalid blobs
-    #[arg(long = "all", id = "all", hide = true)]
-    _all: bool,
     /// Snapshot that the list is for; the database can be of the same epoch or any later one
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[arg(short_help = "Snapshot that the list is for")]

@@ -29,11 +29,7 @@ fn stores() -> TempDir {
     for (name, bytes) in [("good", good), ("wrong", wrong), ("later", later)] {
         fs::write(path.join(format!("{name}.bin")), bytes).expect("written");
     }
-    command(
-        path,
-        "invalid-blobs healthy --all --snapshot good.bin -o list",
-    )
-    .exits(0);
+    command(path, "invalid-blobs healthy --snapshot good.bin -o list").exits(0);
     for (store, files) in [
         ("b", "good.bin --invalid-blobs list"),
         ("c", "good.bin --invalid-blobs list"),

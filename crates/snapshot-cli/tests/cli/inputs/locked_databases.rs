@@ -65,7 +65,7 @@ fn error_for_a_corrupt_wal_suggests_the_wal_recovery_option_only_if_it_can_help(
     };
 
     let mut list = blob_snapshot();
-    list.args(["invalid-blobs", "--all", "--epoch=11", "--output=-"])
+    list.args(["invalid-blobs", "--epoch=11", "--output=-"])
         .arg(&db);
     let stopped = run(&mut list).refused(3, &["is corrupt"]);
     assert!(suggests_option(&stopped.stderr), "{stopped:?}");

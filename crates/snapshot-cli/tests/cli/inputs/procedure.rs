@@ -64,7 +64,7 @@ fn commands_suggest_a_repair_for_an_outdated_or_empty_database() {
     fs::remove_dir_all(host.path("db")).expect("removed");
     drop(host.open("db"));
     host.copy_snapshot_to(SNAPSHOT);
-    let list = format!("invalid-blobs db --all --snapshot {SNAPSHOT} -o list");
+    let list = format!("invalid-blobs db --snapshot {SNAPSHOT} -o list");
     assert_advice(&host, &[STATUS, PUBLISH, BOOTSTRAP, &list], DRY_RUN);
     host.run(REPAIR).exits(0);
     host.run(STATUS).exits(0);

@@ -276,7 +276,7 @@ fn invalid_blobs_recognizes_a_checkpoint_of_restored_tables_after_an_io_error() 
 
     // A file `LOG` would show that the directory is a database instead of a checkpoint.
     let log = format!("{CHECKPOINT}/LOG");
-    let line = format!("invalid-blobs {CHECKPOINT} --all -o list");
+    let line = format!("invalid-blobs {CHECKPOINT} -o list");
     let outcome = run_with_error(&host, &line, &log, "statx", "1+").exits(0);
     assert!(outcome.stderr.contains("restored without"), "{outcome:?}");
 }

@@ -104,7 +104,7 @@ fn commands_report_that_the_database_has_not_reached_the_requested_epoch() {
         "{stderr}"
     );
     let stderr = host
-        .run("invalid-blobs db --all --epoch 7 -o list")
+        .run("invalid-blobs db --epoch 7 -o list")
         .exits(0)
         .stderr;
     assert!(stderr.contains("cannot confirm"), "{stderr}");

@@ -54,7 +54,7 @@ fn zeroes_at_the_end_of_the_newest_wal_stop_no_command() {
             IF_ABSENT,
             STATUS,
             "check db",
-            "invalid-blobs db --all -o marks.list",
+            "invalid-blobs db -o marks.list",
             "publish --config node.yaml --to store",
             REPAIR,
             CHECK_FILES,

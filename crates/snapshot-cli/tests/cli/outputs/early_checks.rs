@@ -30,7 +30,7 @@ fn commands_check_the_output_before_they_read_the_input() {
         "convert sealed.bin -o",
         "create db -o",
         "dump db -o",
-        "invalid-blobs db --all -o",
+        "invalid-blobs db -o",
         "join sealed.bin -o",
         "report sealed.bin -o",
     ] {

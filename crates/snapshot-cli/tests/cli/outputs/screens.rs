@@ -78,7 +78,7 @@ fn set_up_node(session: &Session) {
         chmod 644 blob-snapshot-peers",
     );
     session.quietly(
-        "blob-snapshot invalid-blobs db --all -o list
+        "blob-snapshot invalid-blobs db -o list
         blob-snapshot publish s.bin --invalid-blobs list --to store-b --to store-c --n-shards 10",
     );
 }

@@ -344,7 +344,7 @@ fn commands_that_expect_a_database_say_that_they_were_given_a_snapshot_file() {
         ("check s.bin", 3),
         ("check s.bin --files", 1),
         ("create s.bin --epoch 1 -o out.bin", 3),
-        ("invalid-blobs s.bin --all --epoch 1 -o list", 3),
+        ("invalid-blobs s.bin --epoch 1 -o list", 3),
         ("restore s.bin --db s.bin", 3),
         ("restore s.bin --db s.bin --replace-tables", 3),
     ] {
