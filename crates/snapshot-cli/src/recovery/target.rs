@@ -12,6 +12,7 @@ use super::Reporter;
 use super::warning::Warning;
 use crate::advice::hint::{advice_on_mounting, chown, quoted_path};
 use crate::advice::mount;
+use crate::advice::procedure::WHEN_TO_DELETE;
 use crate::advice::verbatim::suggested;
 use crate::args::SNAPSHOTS;
 use crate::error::{CliError, FailureKind, Result};
@@ -46,8 +47,8 @@ pub(super) fn prepare(
     let is_reported_later = had_backup && options.keep_old;
     if !is_reported_later && let Some(backup) = find_backup(db) {
         reporter.warn(format_args!(
-            "an earlier repair has kept the previous database as {}; delete it when the recovery \
-             is complete, because it holds disk space",
+            "an earlier repair has kept the previous database as {}; it holds disk space, so \
+             delete it {WHEN_TO_DELETE}",
             Escaped(backup.display())
         ));
     }

@@ -14,6 +14,7 @@ use super::list::MissingMarks;
 use super::missing_marks;
 use super::warning::Warning;
 use crate::advice::hint::quoted_path;
+use crate::advice::procedure::WHEN_TO_DELETE;
 use crate::advice::verbatim::suggested;
 use crate::output::{Escaped, counted};
 
@@ -182,7 +183,7 @@ fn stale_files_warning(warnings: &[RestoreWarning], dry_run: bool) -> Option<War
     let verb = if dry_run { "would be" } else { "is" };
     Some(Warning::from(format!(
         "{} {verb} renamed to {}{others}, so that the node does not use it: it may come from wrong \
-         tables; remove it when the recovery is complete{cost}",
+         tables; remove it {WHEN_TO_DELETE}{cost}",
         Escaped(path.display()),
         Escaped(renamed.file_name().unwrap_or_default().display())
     )))
