@@ -357,7 +357,7 @@ fn publish_suggests_a_working_command_to_create_a_missing_list_of_invalid_blobs(
         script(dir, &[], printed).exits(0);
         command(
             dir,
-            &format!("{line} {}", option.lines().next().expect("a line")),
+            &format!("{line} {}", option.split(';').next().expect("a clause")),
         )
         .exits(0);
         assert!(

@@ -246,8 +246,12 @@ fn restore_dry_run_prints_the_same_warnings_as_a_real_run() {
     let dry = run(command.arg("--dry-run")).exits(0).json();
     let mut command = restore_without_cursor(&file, &dir.path().join("db"));
     let real = run(command.arg("--json")).exits(0).json();
-    assert_eq!(dry["warnings"], real["warnings"]);
     let warnings = real["warnings"].to_string();
+    // Only the real run leaves tables, which the suggested second run must replace.
+    assert_eq!(
+        dry["warnings"].to_string(),
+        warnings.replace(" --replace-tables --invalid-blobs", " --invalid-blobs")
+    );
     assert!(warnings.contains("100 objects had ended"), "{warnings}");
     assert!(warnings.contains("cannot resume"), "{warnings}");
 }
