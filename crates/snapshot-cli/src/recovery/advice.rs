@@ -40,9 +40,9 @@ pub(super) fn error(
 ) -> CliError {
     match reason {
         NoPlan::NoPeers => CliError::usage(format!(
-            "no other operator's store was named: add one {WHERE_PEERS_ARE_ADDED}, or pass this \
-             node's own store with --from and values that you trust with --expect-blob-id and \
-             --expect-invalid-blobs (docs/recovery.md, \"Recover without peers\")",
+            "no other operator's store was named: add one {WHERE_PEERS_ARE_ADDED}, or follow \
+             \"Recover without peers\" in docs/recovery.md, or pass this node's own store with \
+             --from and values that you trust with --expect-blob-id and --expect-invalid-blobs",
         )),
         NoPlan::NoMirror => CliError::usage(
             "no mirror was given: pass --from; only Mainnet and Testnet have a public aggregator",
@@ -64,7 +64,7 @@ fn not_certified(chain: &ChainView) -> CliError {
     }
     CliError::new(FailureKind::Chain, message).advise(
         "wait until one is certified, or use other operators' stores as the only proof, with \
-         --peer (docs/recovery.md)",
+         --peer; if no operator publishes, see docs/recovery.md, \"Recover without peers\"",
     )
 }
 

@@ -16,7 +16,10 @@ use snapshot_store::{Database, InvalidBlobsScanError, TableView};
 use super::InvalidBlobsArgs;
 use crate::error::{CliError, Result};
 use crate::input::node_marks::{self, Incompleteness, not_reached, require_reached};
-use crate::input::{Access, Boundary, Input, Labels, Position, open_families, read_labels};
+use crate::input::{
+    Access, Boundary, Input, LIST_WITHOUT_THIS_PROGRAM, Labels, Position, open_families,
+    read_labels,
+};
 use crate::output::{Escaped, Output};
 
 pub(super) fn list(args: &InvalidBlobsArgs, out: &mut Output) -> Result<InvalidBlobs> {
@@ -69,7 +72,7 @@ fn check_completeness(
     };
     out.warn(format_args!(
         "the node that uses {} {cause}, so the list {consequence}: use the database of another \
-         node that is Active",
+         node that is Active; {LIST_WITHOUT_THIS_PROGRAM}",
         Escaped(path.display())
     ));
     Ok(list)
@@ -191,8 +194,8 @@ impl InvalidBlobsArgs {
         if !is_confirmed {
             out.warn(format_args!(
                 "cannot confirm that the node that uses {} has reached epoch {epoch}, so the list \
-                 may be incomplete, and is labeled partial: to confirm the epoch, pass the node's \
-                 snapshot of that epoch with --snapshot",
+                 may be incomplete, and is labeled partial: to confirm the epoch, pass --snapshot \
+                 with a file that a node wrote in that epoch, which has an event cursor",
                 Escaped(path.display())
             ));
             list = as_partial(&list)?;
