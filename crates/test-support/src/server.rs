@@ -21,6 +21,8 @@ pub enum Fault {
     Nothing,
     /// The connection ends in the middle.
     Cut,
+    /// It stops sending in the middle, and keeps the connection open.
+    Stall,
     /// It sends this many bytes at a time, with a pause after each time.
     Drip(usize),
     /// One byte is wrong.
@@ -171,7 +173,7 @@ impl Shared {
         let mut endless_tail = Vec::new();
 
         match fault {
-            Fault::Cut => body.truncate(body.len() - middle),
+            Fault::Cut | Fault::Stall => body.truncate(body.len() - middle),
             Fault::Drip(bytes) => piece_len = bytes,
             Fault::WrongByte => *body.get_mut(middle)? ^= 1,
             Fault::Replaced => body.fill(0),
@@ -207,6 +209,9 @@ impl Shared {
                 #[expect(clippy::disallowed_methods, reason = "the slowness is simulated")]
                 thread::sleep(Duration::from_millis(5));
             }
+        }
+        if fault == Fault::Stall {
+            stream.read_to_end(&mut Vec::new()).ok()?;
         }
         while !endless_tail.is_empty() {
             stream.write_all(&endless_tail).ok()?;

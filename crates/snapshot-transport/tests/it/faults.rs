@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::fs;
+use std::num::NonZeroUsize;
 
 use snapshot_file::Progress;
 use snapshot_file::publish::Replace;
@@ -180,6 +181,34 @@ fn fetch_uses_the_good_mirror_and_reports_the_corrupt_mirror() {
             assert!(lost.contains(&faulty.url()) || !sent, "{case}");
         }
     });
+}
+
+#[test]
+fn stalled_mirror_gets_no_piece_that_another_mirror_waits_for() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
+    // The probe for ranges asks for a single byte.
+    let is_piece = |request: &Request| request.range.is_some_and(|(start, end)| end - start > 1);
+    let stalled = Server::start(made().files.clone(), move |request| {
+        match is_piece(request) {
+            true => Fault::Stall,
+            false => Fault::Nothing,
+        }
+    });
+    let working = Server::start(made().files.clone(), |_| Fault::Nothing);
+    let mut options = options(&[stalled.url(), working.url()], made().pinned());
+    // The measured speed decides nothing, and the working mirror has a connection for each piece.
+    options.min_speed = 0;
+    options.parallel = NonZeroUsize::new(16).expect("not 0");
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("a.bin");
+    fetch_to(&options, &path).0.expect("fetched");
+    assert!(fs::read(&path).expect("there") == made().bytes);
+    // As the first mirror, it gets the piece with the header, which is fetched alone.
+    assert_eq!(stalled.requests().into_iter().filter(is_piece).count(), 1);
 }
 
 #[test]

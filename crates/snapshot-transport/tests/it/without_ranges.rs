@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use snapshot_transport::Fetched;
@@ -98,6 +99,34 @@ fn mirror_without_ranges_is_replaced_if_it_is_corrupt_or_slow_too() {
         assert_eq!((passes(&bad), passes(&good)), (1, 1), "{faults:?}");
         assert_eq!(lost.contains(&bad.url()), faults == [Fault::WrongByte]);
     });
+}
+
+#[test]
+fn mirror_without_ranges_does_not_pause_a_slow_mirror_while_it_stalls() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
+    let pass_has_started = Arc::new(OnceLock::new());
+    let awaited = Arc::clone(&pass_has_started);
+    // This mirror sends nothing after the header until it counts as slow, and is then quick.
+    let slow = Server::start(made().files.clone(), move |request| {
+        if request.range.is_some_and(|(start, _)| start > 1) {
+            awaited.wait();
+        }
+        Fault::Nothing
+    });
+    let stalled = Server::start(made().files.clone(), move |request| {
+        if request.range.is_some() || !is_snapshot(request) {
+            return Fault::Whole;
+        }
+        pass_has_started.get_or_init(|| ());
+        Fault::Stall
+    });
+
+    // A paused mirror would continue only after the fetch has given up on the stalled mirror.
+    let (_, lost) = fetch_from(&[&slow, &stalled], 64 << 10);
+    assert!(lost.is_empty() && passes(&stalled) > 0, "{lost:?}");
 }
 
 #[test]
