@@ -9,3 +9,9 @@ use tokio::net::TcpSocket;
 pub(crate) fn reset(connection: TcpStream) -> io::Result<()> {
     TcpSocket::from_std_stream(connection).set_zero_linger()
 }
+
+/// Keeps the receive buffer of a connection small. Linux would grow it to many MiB, and so hide
+/// from the client how much the server has read.
+pub(crate) fn limit_receive_buffer(connection: &TcpStream) -> io::Result<()> {
+    TcpSocket::from_std_stream(connection.try_clone()?).set_recv_buffer_size(256 << 10)
+}

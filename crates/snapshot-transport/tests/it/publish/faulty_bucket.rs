@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::io::{self, BufReader, Read, Write as _};
 use std::net::TcpStream;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::thread;
 use std::time::Duration;
 
-use test_support::fast_clock;
 use test_support::scripted::{Answer, Request, answer, listen, with_header};
 use test_support::server::read_slowly;
 use twox_hash::XxHash3_64;
 
 use crate::server::Files;
-use crate::sockets::reset;
+use crate::sockets::{limit_receive_buffer, reset};
 
 pub(crate) const URL: &str = "s3://bucket";
 
@@ -34,8 +34,10 @@ pub(crate) enum Fault {
     CutBody,
     /// It stops sending in the middle of the answer's body.
     SilentInBody,
-    /// It takes this long on the fast clock to read the request's body.
+    /// It takes this much real time to read the request's body.
     SlowReading(Duration),
+    /// It waits for this much real time before it reads the request's body.
+    Queued(Duration),
 }
 
 #[derive(Default)]
@@ -111,7 +113,13 @@ fn serve(
     request.body = vec![0; length.parse().ok()?];
     match fault {
         Fault::SlowReading(duration) => {
-            read_slowly(&mut reader, &mut request.body, fast_clock::scaled(duration)).ok()?;
+            limit_receive_buffer(&client).ok()?;
+            read_slowly(&mut reader, &mut request.body, duration).ok()?;
+        }
+        Fault::Queued(duration) => {
+            #[expect(clippy::disallowed_methods, reason = "the slowness is simulated")]
+            thread::sleep(duration);
+            reader.read_exact(&mut request.body).ok()?;
         }
         _ => reader.read_exact(&mut request.body).ok()?,
     }

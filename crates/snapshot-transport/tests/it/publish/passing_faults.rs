@@ -1,6 +1,8 @@
 //! Tests that one passing fault of a bucket does not end a publication, but a lasting one does.
 
 use std::process::Output;
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
 
 use snapshot_format::Epoch;
 use snapshot_transport::{CATALOG, Catalog};
@@ -50,6 +52,17 @@ pub(super) fn assert_published_after_marker(bucket: &FaultyBucket, sample: &Samp
 pub(super) fn writes_catalog(request: &Request) -> bool {
     request.method == "PUT" && request.path.ends_with(CATALOG)
 }
+
+pub(super) fn is_part(request: &Request) -> bool {
+    request.query.contains("partNumber")
+}
+
+pub(super) fn completes_upload(request: &Request) -> bool {
+    request.method == "POST" && request.query.contains("uploadId")
+}
+
+/// Chooses the requests that have a fault.
+pub(super) type IsChosen = fn(&Request) -> bool;
 
 #[test]
 fn publish_to_a_bucket_survives_one_fault_in_any_request() {
@@ -163,11 +176,66 @@ fn publish_fails_if_the_catalog_write_is_always_reset() {
 }
 
 #[test]
+fn retries_of_a_request_to_a_busy_bucket_span_nine_seconds() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let sample = Sample::new(dir.path(), 1000, 1);
+    let cases: [IsChosen; 4] = [|_| true, is_part, completes_upload, writes_catalog];
+    for_each_parallel(&cases, |is_chosen| {
+        let (sender, arrivals) = mpsc::channel();
+        let bucket = FaultyBucket::start(Files::new(), move |request, _| {
+            if !is_chosen(request) {
+                return Fault::Nothing;
+            }
+            sender.send(Instant::now()).expect("the test listens");
+            Fault::Rejects(503, "SlowDown")
+        });
+        assert!(!publish_to(&bucket, &sample, 8).status.success());
+
+        // A busy machine can only make the pauses longer.
+        let arrivals: Vec<Instant> = arrivals.try_iter().collect();
+        let pauses: Vec<Duration> = arrivals.windows(2).map(|two| two[1] - two[0]).collect();
+        let shortest = fast_clock::scaled(Duration::from_secs(9)) / 6;
+        assert_eq!(pauses.len(), 6);
+        assert!(pauses.iter().all(|pause| *pause >= shortest), "{pauses:?}");
+    });
+}
+
+#[test]
+fn publish_compares_the_stored_file_if_the_answer_to_a_completion_is_lost() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let sample = Sample::new(dir.path(), 1000, 1);
+    for_each_parallel(&[400, 404], |status| {
+        let bucket = FaultyBucket::start(Files::new(), move |request, files| {
+            if !completes_upload(request) {
+                Fault::Nothing
+            } else if files.contains_key(SNAPSHOT) {
+                Fault::Rejects(status, "NoSuchUpload")
+            } else {
+                Fault::LostAnswer
+            }
+        });
+
+        let output = publish_to(&bucket, &sample, 8);
+        assert!(output.status.success(), "{status}: {output:?}");
+        assert_eq!(epochs_in(&bucket, &sample), [Epoch(8)]);
+        assert_eq!(bucket.count(is_part), 1);
+    });
+}
+
+#[test]
 fn publish_fails_if_its_upload_is_gone_and_the_bucket_has_other_bytes() {
     let dir = tempfile::tempdir().expect("a directory");
     let sample = Sample::new(dir.path(), 1000, 1);
     let bucket = FaultyBucket::start(Files::new(), |request, files| {
-        if request.method != "POST" || !request.query.contains("uploadId") {
+        if !completes_upload(request) {
             return Fault::Nothing;
         }
         files.insert(SNAPSHOT.to_owned(), vec![0; 1000]);
