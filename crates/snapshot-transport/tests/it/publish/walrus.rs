@@ -9,16 +9,21 @@ use snapshot_file::{Progress, encode_blob};
 use snapshot_format::BlobId;
 use snapshot_transport::{Location, PublisherError, Snapshot, Stored, store_blob};
 use snapshot_trust::ShardCount;
+use test_support::fast_clock;
 use test_support::scripted::{Answer, Request, listen};
 
 use super::common::Sample;
 use super::program::{publish_command, run_publish};
+use crate::for_each_parallel;
 
 /// The publisher's own limit.
 const MAX_BODY: u64 = 10 << 20;
 
 /// An answer without storing a blob: the status, and the body.
 type Reply = (u16, &'static str);
+
+/// The publisher takes the blob, and closes the connection.
+const NO_REPLY: Reply = (0, "");
 
 /// Starts a server that gives `answers`, one for each request, and then behaves like a publisher of
 /// a network with `shards` shards. Returns its address, and the first lines of the requests.
@@ -40,6 +45,7 @@ fn publisher(shards: u16, answers: &'static [Reply]) -> (Location, Arc<Mutex<Vec
             io::copy(&mut reader.take(length), &mut body).expect("received");
             let (answers, stored) = &mut *state.lock().expect("no panic");
             match answers.next() {
+                Some(&NO_REPLY) => return None,
                 Some((status, answer)) => (*status, (*answer).to_owned()),
                 None => (200, store(&body, shards, stored)),
             }
@@ -111,6 +117,26 @@ fn upload_to_a_walrus_publisher_is_retried_after_a_timeout_of_its_proxy() {
     let error = send(&publisher, 1000).expect_err("refused").to_string();
     assert!(error.contains("no gas"), "{error}");
     assert_eq!(asked.lock().expect("no panic").len(), 3);
+}
+
+#[test]
+fn upload_to_a_walrus_publisher_ends_after_two_attempts_that_may_have_been_paid_for() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
+    let cases: [&[Reply]; 4] = [
+        &[(504, ""), (504, "")],
+        &[(524, ""), (524, "")],
+        &[NO_REPLY, NO_REPLY],
+        &[(429, ""), (504, ""), (503, ""), (503, ""), NO_REPLY],
+    ];
+    for_each_parallel(&cases, |answers| {
+        let (publisher, asked) = publisher(100, answers);
+        let error = send(&publisher, 1000).expect_err("in doubt").to_string();
+        assert!(error.contains("may have paid for two uploads"), "{error}");
+        assert_eq!(asked.lock().expect("no panic").len(), answers.len());
+    });
 }
 
 #[test]
