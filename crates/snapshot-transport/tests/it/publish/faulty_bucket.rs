@@ -17,6 +17,10 @@ use crate::sockets::{limit_receive_buffer, reset};
 
 pub(crate) const URL: &str = "s3://bucket";
 
+const WANTS_CHECKSUM: &str = "<Error><Code>InvalidRequest</Code><Message>Content-MD5 OR \
+    x-amz-checksum- HTTP header is required for Put requests with Object Lock parameters</Message>\
+    </Error>";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fault {
     Nothing,
@@ -38,6 +42,8 @@ pub(crate) enum Fault {
     SlowReading(Duration),
     /// It waits for this much real time before it reads the request's body.
     Queued(Duration),
+    /// It rejects the request for lack of a checksum, as Amazon does with Object Lock.
+    WantsChecksum,
 }
 
 #[derive(Default)]
@@ -127,6 +133,7 @@ fn serve(
     let carry_out = || state.lock().unwrap().carry_out(&request);
     let answer = match fault {
         Fault::Rejects(status, code) => error(status, code),
+        Fault::WantsChecksum => answer(400, WANTS_CHECKSUM),
         Fault::Reset => return reset(client).ok(),
         Fault::Silent => return wait_for_hang_up(reader),
         Fault::LostAnswer => {

@@ -1,6 +1,7 @@
 //! Tests publishing to real servers and to stores that fail, with everything that can interrupt it.
 
 mod buckets;
+mod checksums;
 pub(crate) mod common;
 mod concurrent;
 mod conditions;
