@@ -386,6 +386,34 @@ fn s3_virtual_hosted_style_puts_the_bucket_into_the_host_name() {
 }
 
 #[test]
+fn s3_endpoint_that_ends_in_the_name_of_the_bucket_gets_a_warning() {
+    let dir = published();
+    let profile = "[default]\ns3 =\n  addressing_style = virtual\n";
+    fs::write(dir.path().join("config"), profile).expect("written");
+    let variable = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true";
+    for (setting, endpoint, is_nested) in [
+        ("", "s3.test/bucket", true),
+        ("", "s3.test/api/bucket/", true),
+        ("AWS_CONFIG_FILE=config", "s3.test/bucket", true),
+        (variable, "s3.test/bucket", false),
+        ("", "s3.test/my-bucket", false),
+        ("", "bucket", false),
+    ] {
+        // The proxy sees the complete URL, and no name is resolved.
+        let proxy = Scripted::start(|_| answer(403, ""));
+        let line = format!(
+            "http_proxy={} {KEYS} {setting} AWS_ENDPOINT_URL=http://{endpoint} publish 11.bin \
+             --to s3://bucket",
+            proxy.url()
+        );
+        let stderr = shell(&dir, &line).exits(3).stderr;
+        let has_warning = stderr.contains("s3://bucket/bucket/");
+        assert_eq!(has_warning, is_nested, "{setting} {endpoint}: {stderr}");
+        assert!(!proxy.heads().is_empty(), "{stderr}");
+    }
+}
+
+#[test]
 fn fetch_from_s3_tolerates_aws_environment_variables_meant_for_other_tools() {
     let dir = published();
     let server = bucket(&dir, |_| None);
