@@ -43,16 +43,8 @@ const DAMAGE_PHRASES: [&str; 7] = [
 /// The options of the first command of the manual's repair.
 const REPAIR_OPTIONS: &str = "--replace-tables --keep-old --dry-run";
 
-/// The procedures that messages cite, each with the options of its first command. The last two are
-/// in the manual of release 0.14.0, so that its binary is tested with its own procedures.
-const PROCEDURES: [(&str, &str); 3] = [
-    ("Repair a database", REPAIR_OPTIONS),
-    (
-        "A damaged WAL",
-        "--replace-tables --keep-old --wal-recovery point-in-time --dry-run",
-    ),
-    ("Wrong tables", REPAIR_OPTIONS),
-];
+/// The heading of that repair, by which messages cite it.
+const REPAIR_HEADING: &str = "Repair a database";
 
 /// A command with which the operator examines the node.
 #[derive(Clone, Copy, Debug)]
@@ -278,10 +270,8 @@ impl Message {
             return Ok(Some(arguments));
         }
 
-        for (name, options) in PROCEDURES {
-            if !self.has_passed && self.text.contains(name) {
-                return bootstrap_with(options).map(Some);
-            }
+        if !self.has_passed && self.text.contains(REPAIR_HEADING) {
+            return bootstrap_with(REPAIR_OPTIONS).map(Some);
         }
         Ok(None)
     }
