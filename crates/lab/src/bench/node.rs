@@ -13,13 +13,14 @@ use std::{fs, thread};
 use anyhow::{Result, anyhow, ensure};
 use node_hook::{
     BlobInfoSnapshotConfig, EpochBoundary, Mode, NodeStore as _, Outcome, SnapshotHook,
+    SnapshotHookConfig,
 };
 use node_tables::ColumnFamily;
 use prometheus::Registry;
 use rand::RngCore as _;
 use rocksdb::{IteratorMode, WriteBatch, WriteOptions};
 use snapshot_file::filesystem::sync_dir;
-use snapshot_format::{Epoch, FormatVersion, Framing};
+use snapshot_format::{Epoch, FormatVersion};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::bench::measure::{Usage, in_rounds, median, percentile, time};
@@ -146,12 +147,9 @@ impl BenchNode {
         let storage = Path::new(STORAGE_DIR).join(format!("{mode:?}"));
         fs::create_dir_all(&storage)?;
         let config = BlobInfoSnapshotConfig {
-            enabled: true,
-            mode,
-            framing: Framing::Counted,
             // A timeout would make a long pause look short.
             checkpoint_timeout_secs: NonZeroU64::MAX,
-            ..BlobInfoSnapshotConfig::default()
+            ..SnapshotHookConfig::new(mode).for_node(true, 1000)
         };
         let store = self.tables.database().clone();
         Ok(SnapshotHook::builder(config, &storage, &Registry::new(), store).build()?)

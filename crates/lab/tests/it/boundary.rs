@@ -4,7 +4,7 @@
 use lab::node::families::Tuning;
 use lab::node::gc::Collected;
 use lab::node::{Handled, NodeConfig, ReferenceNode};
-use node_hook::{BlobInfoSnapshotConfig, Mode};
+use node_hook::{Mode, SnapshotHookConfig};
 use snapshot_store::node::create_checkpoint;
 
 use crate::recount::{assert_aggregate_counts_the_objects, assert_nothing_ended};
@@ -74,11 +74,7 @@ fn nodes_in_checkpoint_mode_and_snapshot_mode_export_equal_content_digests() {
     let mut nodes: Vec<ReferenceNode> = (dirs.iter().zip(modes))
         .map(|(dir, (mode, write_buffer_bytes))| {
             let config = NodeConfig {
-                blob_info_snapshot: BlobInfoSnapshotConfig {
-                    enabled: true,
-                    mode,
-                    ..BlobInfoSnapshotConfig::default()
-                },
+                blob_info_snapshot: SnapshotHookConfig::new(mode).for_node(true, 1000),
                 tuning: Tuning {
                     write_buffer_bytes,
                     ..Tuning::default()

@@ -10,7 +10,10 @@ use crate::common::probe::{FnProbe, Gate};
 use crate::common::store::{Act, FaultyStore};
 use crate::common::{Node, begin, boundary, config, set_latest_handled};
 use crate::in_front;
-use node_hook::{BlobInfoSnapshotConfig, Mode, Outcome, SnapshotHook, SnapshotHookConfig, Step};
+use node_hook::{
+    BlobInfoSnapshotConfig, FormatVersion, Mode, Outcome, SkipReason, SnapshotFileError,
+    SnapshotHook, SnapshotHookConfig, Step,
+};
 use prometheus::Registry;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -187,6 +190,38 @@ fn disabled_hook_names_only_checkpoints_if_the_node_has_its_own_snapshots() {
             "{warning}"
         );
         fs::remove_dir(checkpoint).expect("the hook has left it");
+    }
+}
+
+/// The guide's patch gives a hook that is off the default mode.
+#[test]
+fn disabled_hook_keeps_a_checkpoint_and_warns_about_it_in_every_mode() {
+    for mode in [Mode::Live, Mode::Snapshot, Mode::Checkpoint] {
+        let node = Node::new();
+        logged(async {
+            node.hook(Mode::Checkpoint).boundary(7).await;
+        });
+
+        let off = SnapshotHookConfig::new(mode).for_node(false, 1000);
+        let registry = Registry::new();
+        let builder = SnapshotHook::builder(off, node.storage(), &registry, node.store());
+        let hook = builder.node_encodes().build().expect("built");
+        let log = logged(async {
+            hook.start();
+            hook.prepare(boundary(8));
+            let answer = hook.handle_boundary(boundary(8), FormatVersion::V1).await;
+            let skipped = SnapshotFileError::Skipped(SkipReason::Disabled);
+            assert_eq!(answer, Err(skipped), "{mode}");
+            hook.idle().await;
+        });
+
+        assert_eq!(node.names(), ["checkpoint_epoch_7"], "{mode}");
+        let is_problem = |line: &&String| line.starts_with("WARN") || line.starts_with("ERROR");
+        let problems: Vec<&String> = log.iter().filter(is_problem).collect();
+        let [warning] = problems.as_slice() else {
+            panic!("{mode}: {log:?}");
+        };
+        assert!(warning.ends_with("checkpoint_epoch_7"), "{warning}");
     }
 }
 

@@ -6,16 +6,19 @@ use std::sync::Arc;
 use crate::common::probe::Recorder;
 use crate::common::store::{Act, FaultyStore};
 use crate::common::{Node, boundary, config, scraped, set_latest_handled};
-use node_hook::{BlobInfoSnapshotConfig, EpochBoundary, Mode, Outcome, SkipReason};
+use node_hook::{
+    BlobInfoSnapshotConfig, EpochBoundary, Mode, Outcome, SkipReason, SnapshotHookConfig,
+};
 
 #[tokio::test]
-async fn hook_is_disabled_by_default() {
+async fn disabled_hook_uses_neither_the_store_nor_the_disk() {
     let node = Node::new();
     // A store that panics whenever it is asked.
     let (store, _hanging) = FaultyStore::new(node.store());
     store.on_index(Act::Panic);
     store.on_checkpoint(Act::Panic);
-    let hook = node.hook_on(BlobInfoSnapshotConfig::default(), store, None);
+    let off = SnapshotHookConfig::default().for_node(false, 1000);
+    let hook = node.hook_on(off, store, None);
     hook.start().await;
     assert_eq!(
         hook.boundary(7).await,
