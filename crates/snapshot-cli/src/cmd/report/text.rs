@@ -7,9 +7,20 @@ use maud::{Markup, html};
 use super::findings::Findings;
 use crate::output::{Plain, grouped};
 
-/// Converts a message that was written for a terminal to HTML. Text between backticks becomes code,
-/// unless the backticks are part of an input's path.
+/// Converts a finding that was written for a terminal to HTML. Its prose names the inputs by their
+/// labels. Its code keeps their paths, because it may be a command to copy.
 pub(super) fn sentence(text: &str, findings: &Findings) -> Markup {
+    with_code(text, findings, |prose| findings.labels.shorten(prose))
+}
+
+/// Like [`sentence`], but keeps all paths, because an error may be about a wrong path.
+pub(super) fn error_message(text: &str, findings: &Findings) -> Markup {
+    with_code(text, findings, str::to_owned)
+}
+
+/// Renders the text between backticks as code, unless the backticks are part of an input's path.
+/// The other text passes through `reword`.
+fn with_code(text: &str, findings: &Findings, reword: impl Fn(&str) -> String) -> Markup {
     let readable = findings.inputs.iter().map(|input| &input.path);
     let unusable = findings.unusable.iter().map(|input| &input.path);
     let path_ranges: Vec<Range<usize>> = readable
@@ -29,8 +40,8 @@ pub(super) fn sentence(text: &str, findings: &Findings) -> Markup {
         start = close + 1;
     }
     html! {
-        @for (prose, code) in parts { (Plain(prose)) code { (Plain(code)) } }
-        (Plain(&text[start..]))
+        @for (prose, code) in parts { (Plain(&reword(prose))) code { (Plain(code)) } }
+        (Plain(&reword(&text[start..])))
     }
 }
 
