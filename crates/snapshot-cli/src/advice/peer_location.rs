@@ -5,6 +5,9 @@
 
 use snapshot_transport::Location;
 
+/// The name of the file that lists a node's peers, next to its configuration.
+pub(crate) const PEERS_FILE: &str = "blob-snapshot-peers";
+
 /// Whether `bootstrap` and `fetch` accept `location` as a peer.
 ///
 /// A peer's answers must be safe from forgery on the network. A peer must also list its snapshots,

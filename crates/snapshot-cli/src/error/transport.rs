@@ -22,6 +22,7 @@ use super::{CliError, Exit, FailureKind};
 use crate::advice::hint::{
     Advice, advice_on_access, advice_on_committee, advice_on_publishing, advice_on_shards,
 };
+use crate::advice::peer_location::PEERS_FILE;
 use crate::advice::verbatim::suggested;
 
 const WRONG_BYTES: &str = "use other mirrors with --from, and omit those that sent wrong bytes";
@@ -253,7 +254,9 @@ fn advice_on_address(
         let host = address.split_once("***@").map_or(address, |(_, host)| host);
         return Some(format!(
             "put the correct user name and password in the URL, with %23 for #, %2F for / and %3F \
-             for ?: `{scheme}://USER:PASSWORD@{host}`; token headers are not supported for mirrors"
+             for ?: `{scheme}://USER:PASSWORD@{host}`; other users can see a command line, so \
+             write a peer's URL in {PEERS_FILE}, next to the node's configuration; token headers \
+             are not supported for mirrors"
         ));
     }
     None

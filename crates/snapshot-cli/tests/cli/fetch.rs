@@ -393,7 +393,8 @@ fn fetch_shows_how_to_pass_a_password_after_http_401() {
         let from = format!("http://{user}{}/a", closed.address);
         command.args(["fetch", "--from", &from, "-o", "a.bin"]);
         command.args(["--expect-blob-id", &made.blob_id.to_string()]);
-        let told = run(&mut command).refused(3, &[&expected]).stderr;
+        let hints = [expected.as_str(), "blob-snapshot-peers"];
+        let told = run(&mut command).refused(3, &hints).stderr;
         assert!(!told.contains("s3cret"), "{told}");
     }
 }
