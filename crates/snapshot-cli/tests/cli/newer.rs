@@ -277,9 +277,7 @@ fn forward_compatibility_tests_cover_the_files_that_publish_status_and_restore_w
             let is_listed = KINDS.iter().any(|kind| kind.file == file);
             let is_copy_of_record = name.starts_with("TABLES_ORIGIN-");
             let is_file = host.path(&file).is_file();
-            // A lock file has no contents that a release could change.
-            let has_format = is_file && file != "state/.state.lock";
-            assert!(is_listed || is_copy_of_record || !has_format, "{file}");
+            assert!(is_listed || is_copy_of_record || !is_file, "{file}");
         }
     }
 }

@@ -107,6 +107,17 @@ impl AtomicFile {
         })
     }
 
+    /// Like [`create_as`](Self::create_as), for a `tmp` that no other run uses. It takes no lock,
+    /// so it also works on a file system without locks.
+    #[doc(hidden)]
+    pub fn create_as_unique(path: &Path, tmp: &Path) -> Result<Self, PublishError> {
+        Self::start(path, Replace::Allow, |path, _| {
+            let file = File::create_new(tmp).map_err(PublishError::creating(path))?;
+            inherit_owner(&file, parent(tmp));
+            Ok((file, Some(tmp.to_path_buf())))
+        })
+    }
+
     /// Opens the unfinished file of an earlier run, or creates it. Its name is the final name
     /// followed by `suffix`. The caller must find out which bytes are already correct, and write
     /// the others with [`write_at`](Self::write_at).
