@@ -187,14 +187,15 @@ fn publish_keeps_catalog_records_from_a_future_release_if_the_host_name_changes(
 }
 
 #[test]
-fn status_preserves_a_record_from_a_future_release_in_its_state_file() {
+fn status_drops_a_record_that_it_cannot_read_from_its_state_file() {
     let host = Host::new();
     let mut state = host.json("state/status.json");
     *field_at(&mut state, "*/12") = field_at(&mut state, "*/11").clone();
     host.write("state/status.json", state.to_string());
-    let change = Change::Field("*/12/record/version");
-    let changed = host.change("state/status.json", change);
+    host.change("state/status.json", Change::Field("*/12/record/version"));
 
     host.run(STATUS).exits(0);
-    assert!(host.still_has("state/status.json", change, &changed));
+    let mut state = host.json("state/status.json");
+    let records = field_at(&mut state, "*").as_object().expect("records");
+    assert_eq!(records.keys().collect::<Vec<_>>(), ["11"]);
 }
