@@ -13,7 +13,7 @@ use snapshot_file::{Hashing, SnapshotReader, Unit};
 use snapshot_format::{BlobId, CommonFields, Epoch, Event, InvalidBlobs, SectionId};
 use snapshot_store::{Database, InvalidBlobsScanError, TableView};
 
-use super::InvalidBlobsArgs;
+use super::args::InvalidBlobsArgs;
 use crate::error::{CliError, Result};
 use crate::input::node_marks::{self, Incompleteness, not_reached, require_reached};
 use crate::input::{

@@ -4,19 +4,14 @@
 //! A *complete* list has every blob that was declared invalid before the list's epoch. The list of
 //! a node that may not know them all is labeled *partial*.
 
+mod args;
 mod database;
 mod printouts;
 
-use std::path::PathBuf;
-
-use clap::{Args, ValueHint};
-use snapshot_format::Epoch;
-
-use crate::args::short_help::ShortHelp as _;
-use crate::args::{DatabaseArg, OpenArgs};
+pub(crate) use self::args::InvalidBlobsArgs;
 use crate::error::{Result, with_exit_codes};
 use crate::input::{InputPath, ListReport};
-use crate::output::{Content, DocumentReport, Escaped, ForceArg, Output, OutputPath};
+use crate::output::{Content, DocumentReport, Escaped, Output};
 
 pub(crate) const HELP: &str = with_exit_codes!(
     "The network can declare a blob invalid. A version 1 snapshot does not record this, so a \
@@ -40,37 +35,6 @@ pub(crate) const HELP: &str = with_exit_codes!(
     "  blob-snapshot invalid-blobs marks-1.txt marks-2.txt \\\n",
     "      --snapshot snapshot_epoch_11.bin --output snapshot_epoch_11.invalid-blobs"
 );
-
-const DB_HELP: &str = "Database, checkpoint, or a node's output of `db-tool`";
-const DB_LONG_HELP: &str = "Checkpoint, database of a running or stopped node, or a file with a \
-    node's output of `db-tool`; use - for standard input";
-
-#[derive(Debug, Args)]
-#[command(mut_arg("path", |db| db.index(1).help(DB_HELP).long_help(DB_LONG_HELP)))]
-pub(crate) struct InvalidBlobsArgs {
-    #[command(flatten)]
-    db: DatabaseArg,
-    /// File with a second node's output of `db-tool`; use - for standard input
-    #[arg(index = 2, value_name = "SECOND", value_hint = ValueHint::FilePath)]
-    #[arg(short_help = "A second node's output of `db-tool`")]
-    second: Option<PathBuf>,
-    /// Snapshot that the list is for; the database can be of the same epoch or any later one
-    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
-    #[arg(short_help = "Snapshot that the list is for")]
-    snapshot: Option<PathBuf>,
-    /// Output file, compressed if the name ends in .zst; use - for standard output
-    #[arg(long, short, value_name = "FILE")]
-    #[arg(short_help = "Output file, compressed if the name ends in .zst")]
-    output: OutputPath,
-    #[command(flatten)]
-    force: ForceArg,
-    /// Epoch of the list [default: from the directory name or the database]
-    #[arg(long, value_name = "N", conflicts_with = "snapshot")]
-    #[arg(short_help = "Epoch of the list")]
-    epoch: Option<Epoch>,
-    #[command(flatten)]
-    open: OpenArgs,
-}
 
 pub(crate) fn run(args: &InvalidBlobsArgs, out: &mut Output) -> Result<()> {
     let first = InputPath::of(args.db.path().to_path_buf());
