@@ -286,6 +286,17 @@ fn file_answer(file: &[u8], range: Option<(usize, usize)>, fault: Fault) -> Opti
     Some(Answer(status, headers, body.into()))
 }
 
+/// Fills `buffer` after reading nothing for `duration`, like a server that has queued a request.
+pub fn read_after_pause(
+    reader: &mut impl io::Read,
+    buffer: &mut [u8],
+    duration: Duration,
+) -> io::Result<()> {
+    #[expect(clippy::disallowed_methods, reason = "the slowness is simulated")]
+    thread::sleep(duration);
+    reader.read_exact(buffer)
+}
+
 /// Fills `buffer` at a steady speed, which takes at least `duration`.
 pub fn read_slowly(
     reader: &mut impl io::Read,

@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use std::io::{self, BufReader, Read, Write as _};
 use std::net::TcpStream;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::thread;
 use std::time::Duration;
 
 use test_support::scripted::{Answer, Request, answer, listen, with_header};
-use test_support::server::read_slowly;
+use test_support::server::{read_after_pause, read_slowly};
 use twox_hash::XxHash3_64;
 
 use crate::server::Files;
@@ -123,9 +122,7 @@ fn serve(
             read_slowly(&mut reader, &mut request.body, duration).ok()?;
         }
         Fault::Queued(duration) => {
-            #[expect(clippy::disallowed_methods, reason = "the slowness is simulated")]
-            thread::sleep(duration);
-            reader.read_exact(&mut request.body).ok()?;
+            read_after_pause(&mut reader, &mut request.body, duration).ok()?;
         }
         _ => reader.read_exact(&mut request.body).ok()?,
     }

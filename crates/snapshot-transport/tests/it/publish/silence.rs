@@ -13,7 +13,7 @@ use snapshot_format::{BlobId, Epoch};
 use snapshot_transport::CATALOG;
 use test_support::fast_clock;
 use test_support::scripted::{Request, Scripted, answer, listen};
-use test_support::server::read_slowly;
+use test_support::server::{read_after_pause, read_slowly};
 
 use super::common::Sample;
 use super::faulty_bucket::{Fault, FaultyBucket, URL};
@@ -219,8 +219,7 @@ fn upload_is_not_cut_while_it_waits_in_the_queue_of_a_publisher_or_bucket() {
     let publisher = publisher_with(sample.metadata.blob_id(), move |reader, body| {
         let is_first = counter.fetch_add(1, Ordering::Relaxed) == 0;
         if is_first {
-            #[expect(clippy::disallowed_methods, reason = "the slowness is simulated")]
-            thread::sleep(TIME_IN_QUEUE);
+            return read_after_pause(reader, body, TIME_IN_QUEUE).ok();
         }
         reader.read_exact(body).ok()
     });
