@@ -74,6 +74,8 @@ fn exit_codes(command: &Command) -> Vec<String> {
     table
         .lines()
         .filter_map(|line| line.trim().split(' ').next())
+        // A code's description may continue on further lines.
+        .filter(|word| word.parse::<u8>().is_ok())
         .map(|code| format!(": exits with {code}"))
         .collect()
 }
