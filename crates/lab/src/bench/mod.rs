@@ -253,13 +253,14 @@ impl List {
         if !fs::exists(&path)? {
             let arguments = format!("invalid-blobs {db} --epoch={EPOCH} -o {path}");
             Task::Program(arguments).run_in_child()?;
+
+            // A generated database has all marks, but records no epoch, so its list is partial.
+            let marks = InvalidBlobs::decode(&fs::read(&path)?)?.blobs().to_vec();
+            ensure!(!marks.is_empty(), "{path} lacks the database's marks");
+            fs::write(&path, InvalidBlobs::complete(EPOCH, marks)?.encode())?;
         }
 
         let list = InvalidBlobs::decode(&fs::read(&path)?)?;
-        ensure!(
-            list.is_complete() && !list.blobs().is_empty(),
-            "{path} lacks the database's marks"
-        );
         let digest = list.digest();
         Ok(Self { path, digest })
     }
