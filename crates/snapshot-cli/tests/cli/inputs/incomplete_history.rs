@@ -3,10 +3,12 @@
 //! `walrus-node` v1.56 left both fixtures on a private network, where it panicked at every start.
 //! One has its rows in the WAL, and the other in SST files.
 
+use std::fs;
+
 use node_tables::{ColumnFamily, NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus};
 use snapshot_format::Epoch;
 
-use crate::support::real_node::{Host, SNAPSHOT};
+use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT};
 use crate::support::{NOT_RUNNING, contents};
 
 const CAUSE: &str = "has incomplete history: it started on an empty database";
@@ -132,11 +134,24 @@ fn bootstrap_reports_that_a_running_node_missed_old_events() {
 }
 
 #[test]
-fn status_accepts_a_database_without_a_storage_pool_table() {
+fn status_accepts_a_database_without_a_storage_pool_table_unless_its_snapshot_has_pools() {
     let host = Host::new(2);
     host.unpack("healthy", "db");
     host.copy_snapshot_to(SNAPSHOT);
     let pools = ColumnFamily::StoragePoolInfo.name();
+    host.open("db").drop_cf(pools).expect("dropped");
+    host.run(STATUS)
+        .refused(3, &["storage_pool_info lacks the row"]);
+
+    // Opening creates the table again, so the checkpoint has no pools.
+    host.take_checkpoint(CHECKPOINT);
+    host.write_boundary(CHECKPOINT, 2);
+    host.run(&format!("create {CHECKPOINT} --framing counted -o own.bin"))
+        .exits(0);
+    fs::remove_dir_all(host.path(CHECKPOINT)).expect("removed");
+    fs::rename(host.path("own.bin"), host.path(SNAPSHOT)).expect("moved");
+    let digests = host.run(&format!("digest {SNAPSHOT}")).exits(0);
+    fs::write(host.path("reference"), digests.stdout).expect("written");
     host.open("db").drop_cf(pools).expect("dropped");
 
     assert_eq!(host.run(STATUS).exits(0).stderr, NOT_RUNNING);

@@ -151,3 +151,18 @@ fn shared_state_keeps_an_epoch_that_another_run_has_added() {
     });
     assert_eq!(read_json(&host, STATE)[&key]["7"], state[&key]["7"]);
 }
+
+/// A file can only be renamed within its file system, so its draft must be next to the target.
+#[test]
+fn status_saves_its_state_through_a_dangling_symlink_to_another_file_system() {
+    let Ok(other_disk) = tempfile::tempdir_in("/dev/shm") else {
+        return test_support::skip("there is no second file system");
+    };
+    let host = stopped_node();
+    let target = other_disk.path().join("status.json");
+    fs::create_dir(host.path("state")).expect("created");
+    std::os::unix::fs::symlink(&target, host.path(STATE)).expect("linked");
+
+    assert_quiet_success(&host, STATUS);
+    assert!(target.is_file() && host.path(STATE).is_symlink());
+}
