@@ -52,13 +52,13 @@ pub enum Storage {
 }
 
 impl EventKind {
-    /// The epoch in which the event happened. Extension events do not contain it.
+    /// The epoch in which the event happened. Extension events do not contain it, and a pool's
+    /// start can be earlier than its creation.
     pub const fn epoch(&self) -> Option<Epoch> {
         match *self {
             Self::Object(ChangeType::Extend, _) => None,
             Self::Object(_, object) => Some(object.epoch),
-            Self::Pool(_, StoragePoolOperand::Extend { .. }) => None,
-            Self::Pool(_, StoragePoolOperand::Create { start_epoch, .. }) => Some(start_epoch),
+            Self::Pool(..) => None,
             Self::InvalidBlobId(_, epoch) | Self::EpochChangeStart(epoch) => Some(epoch),
         }
     }

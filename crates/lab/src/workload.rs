@@ -342,8 +342,12 @@ impl Workload {
 
     fn create_pool(&mut self) -> Option<EventKind> {
         let id = self.new_object_id();
-        let start_epoch = self.epoch;
-        let end_epoch = self.random_epoch_after(start_epoch, self.mix.max_lifetime);
+        // One pool in four is made from storage that was bought two epochs earlier, and starts with
+        // it. The ID decides that, because it is random already.
+        let has_older_storage = id.as_bytes()[0].is_multiple_of(4) && self.epoch.0 > 2;
+        let storage_age = if has_older_storage { 2 } else { 0 };
+        let start_epoch = Epoch(self.epoch.0 - storage_age);
+        let end_epoch = self.random_epoch_after(self.epoch, self.mix.max_lifetime);
         self.live_pools.push(id);
         self.pools.insert(id, Pool { end_epoch, rows: 0 });
         self.add_expiring_rows(Storage::Pool(id), 1);

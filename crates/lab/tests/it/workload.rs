@@ -89,7 +89,7 @@ impl Chain {
                 },
             ) => {
                 self.pools.insert(id, end_epoch);
-                self.object_ids.insert(id) && start_epoch == now && end_epoch > now
+                self.object_ids.insert(id) && start_epoch <= now && end_epoch > now
             }
             EventKind::Pool(id, StoragePoolOperand::Extend { end_epoch }) => {
                 end_epoch > self.pools.insert(id, end_epoch)?
@@ -157,6 +157,11 @@ fn follow(seed: u64, mix: Mix) -> HashSet<String> {
         assert_eq!(event.index, round);
         chain.follow(&event);
         seen.insert(kind(&event));
+        if let EventKind::Pool(_, StoragePoolOperand::Create { start_epoch, .. }) = event.kind
+            && start_epoch < workload.epoch()
+        {
+            seen.insert("create pool from older storage".to_owned());
+        }
         assert_eq!(
             workload.rows_after(0),
             chain.rows() as u64,
@@ -174,7 +179,7 @@ fn follow(seed: u64, mix: Mix) -> HashSet<String> {
 fn event_generator_produces_a_valid_stream_with_every_kind_of_event() {
     for seed in 0..20 {
         let seen = follow(seed, Mix::NETWORK);
-        assert_eq!(seen.len(), 11, "seed {seed} misses a kind of event");
+        assert_eq!(seen.len(), 12, "seed {seed} misses a kind of event");
     }
 }
 
