@@ -1,8 +1,10 @@
 //! Tests each fault in each phase of a fetch, from one mirror alone and with a good one beside it.
 
 use std::cell::Cell;
-use std::fs;
 use std::num::NonZeroUsize;
+use std::sync::Once;
+use std::time::Duration;
+use std::{fs, thread};
 
 use snapshot_file::Progress;
 use snapshot_file::publish::Replace;
@@ -209,6 +211,48 @@ fn stalled_mirror_gets_no_piece_that_another_mirror_waits_for() {
     assert!(fs::read(&path).expect("there") == made().bytes);
     // As the first mirror, it gets the piece with the header, which is fetched alone.
     assert_eq!(stalled.requests().into_iter().filter(is_piece).count(), 1);
+}
+
+#[test]
+fn paused_mirror_takes_over_from_a_slow_mirror_once_it_is_fast_again() {
+    /// With the fast clock, this is long enough to count as slow, and too short for a timeout.
+    const PAUSE: Duration = Duration::from_secs(2);
+
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
+    // The piece with the header is fetched alone, and the probe for ranges asks for a single byte.
+    let is_later_piece = |request: &Request| {
+        let range = request
+            .range
+            .filter(|(start, end)| *start > 0 && end - start > 1);
+        request.path.ends_with(".bin") && range.is_some()
+    };
+    let pause = Once::new();
+    let paused = Server::start(made().files.clone(), move |request| {
+        if is_later_piece(request) {
+            pause.call_once(|| thread::sleep(PAUSE));
+        }
+        Fault::Nothing
+    });
+    // This mirror sends some 2 KB/s, and would need minutes for its pieces.
+    let slow = Server::start(made().files.clone(), move |request| {
+        match is_later_piece(request) {
+            true => Fault::Drip(10),
+            false => Fault::Nothing,
+        }
+    });
+    let mut options = options(&[paused.url(), slow.url()], made().pinned());
+    options.min_speed = 64 << 10;
+    // The limit only ends a test that has failed.
+    options.timeout = Some(Duration::from_secs(30));
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("a.bin");
+    fetch_to(&options, &path).0.expect("fetched");
+    assert!(fs::read(&path).expect("there") == made().bytes);
+    assert!(slow.requests().iter().any(is_later_piece));
 }
 
 #[test]
