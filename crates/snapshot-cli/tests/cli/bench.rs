@@ -201,10 +201,19 @@ fn bench_does_not_write_to_the_nodes_disk_if_it_is_nearly_full() {
 
 /// A command that runs `bench` under `strace` with `options`, and writes the trace to `dir/calls`.
 fn traced_bench(dir: &Path, options: &[&str]) -> Command {
+    traced(dir, options, &bench_of_checkpoint())
+}
+
+fn bench_of_checkpoint() -> Command {
+    let mut bench = blob_snapshot();
+    bench.args(["bench", "checkpoint_epoch_11"]);
+    bench
+}
+
+fn traced(dir: &Path, options: &[&str], program: &Command) -> Command {
     let mut command = cleaned(Command::new("strace"));
     command.current_dir(dir).args(["-o", "calls"]).args(options);
-    command.arg(blob_snapshot().get_program());
-    command.args(["bench", "checkpoint_epoch_11"]);
+    command.arg(program.get_program()).args(program.get_args());
     command
 }
 
@@ -216,9 +225,11 @@ fn bench_stops_after_a_failed_bulk_load() {
     let dir = temp_dir();
     checkpoint(dir.path());
 
-    // The snapshot fits within this limit, but the bulk load requires more than 1 MiB.
-    let mut bench = traced_bench(dir.path(), &["-f", "-e", "trace=%file"]);
-    run(&mut limited("512", &mut bench)).refused(3, &["cannot restore", "ulimit -f"]);
+    // The snapshot fits within this limit, but the bulk load requires more than 1 MiB. The limit
+    // must not apply to `strace`, whose log can be larger.
+    let bench = limited("512", &mut bench_of_checkpoint());
+    let mut bench = traced(dir.path(), &["-f", "-e", "trace=%file"], &bench);
+    run(&mut bench).refused(3, &["cannot restore", "ulimit -f"]);
 
     let calls = fs::read_to_string(dir.path().join("calls")).expect("a trace");
     assert!(calls.contains("snapshot.bin"), "{calls}");
