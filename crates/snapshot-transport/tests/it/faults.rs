@@ -245,6 +245,8 @@ fn paused_mirror_takes_over_from_a_slow_mirror_once_it_is_fast_again() {
     });
     let mut options = options(&[paused.url(), slow.url()], made().pinned());
     options.min_speed = 64 << 10;
+    // Pieces must be left for the paused mirror, because only a transfer shows its speed.
+    options.parallel = NonZeroUsize::MIN;
     // The limit only ends a test that has failed.
     options.timeout = Some(Duration::from_secs(30));
 
