@@ -2,6 +2,7 @@
 //! rebuilding of `aggregate_blob_info` from blob objects.
 
 mod aggregate;
+mod aggregate_encoding;
 mod aggregate_objects;
 mod aggregate_pooled;
 mod common;
