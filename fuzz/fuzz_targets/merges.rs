@@ -8,7 +8,7 @@ mod aggregate;
 use fuzz::Choices;
 use libfuzzer_sys::fuzz_target;
 use node_tables::merge::{BlobInfoOperand, ChangeInfo, ChangeType, MergeError, PooledInfo, merge};
-use node_tables::{BlobInfo, ColumnFamily};
+use node_tables::{BlobInfo, ColumnFamily, EncodingType};
 use snapshot_format::{BlobId, Epoch, EventId, ObjectId, TransactionDigest};
 
 use crate::aggregate::Row;
@@ -66,6 +66,14 @@ fn epoch(choice: u8) -> Epoch {
     Epoch(u32::from(choice % 16))
 }
 
+fn encoding(choice: u8) -> EncodingType {
+    // The type has no constructor, because only a node chooses an encoding.
+    match BlobInfoOperand::decode(&[7, choice % 128]) {
+        Ok(BlobInfoOperand::RecordEncoding(encoding)) => encoding,
+        other => panic!("operand 7 is not an encoding: {other:?}"),
+    }
+}
+
 fn change_info(choices: &mut Choices<'_>) -> ChangeInfo {
     let (which, epochs) = (choices.byte(), choices.byte());
     ChangeInfo {
@@ -97,6 +105,7 @@ fn blob_operand(choices: &mut Choices<'_>) -> BlobInfoOperand {
             epoch: epoch(kind),
             status_event: event(kind),
         },
+        2 if kind > 160 => BlobInfoOperand::RecordEncoding(encoding(kind)),
         1 | 2 => BlobInfoOperand::DeletableExpired { was_certified },
         3 => BlobInfoOperand::PermanentExpired { was_certified },
         4 => BlobInfoOperand::PoolExpired {
