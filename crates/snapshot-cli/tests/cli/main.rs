@@ -63,5 +63,6 @@ mod support;
 mod verify;
 #[cfg(feature = "database")]
 mod version_2;
+mod walrus_1_62;
 
 use test_support::{scripted, server};
