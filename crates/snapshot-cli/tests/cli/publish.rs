@@ -5,6 +5,7 @@ mod azure;
 mod bucket;
 mod credentials;
 mod google;
+mod library_panics;
 #[cfg(feature = "database")]
 mod node;
 mod races;
