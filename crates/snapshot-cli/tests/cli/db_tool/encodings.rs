@@ -37,6 +37,6 @@ fn db_tool_output_with_an_encoding_is_rejected_if_it_is_truncated_or_unfiltered(
     let text = print_on(&host, command_in_manual(), &rows, "");
 
     let truncated = text.replace(" } } })", "");
-    convert(&host, &truncated, &truncated).refused(1, &["looks like a mark"]);
-    convert(&host, &rows, &rows).refused(1, &["has a valid blob"]);
+    convert(&host, &truncated, &truncated).refused(3, &["looks like a mark"]);
+    convert(&host, &rows, &rows).refused(3, &["has a valid blob"]);
 }

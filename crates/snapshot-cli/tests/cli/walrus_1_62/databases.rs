@@ -94,12 +94,12 @@ fn repeated_repair_asks_for_a_list_of_invalid_blobs_only_if_the_node_may_lack_ma
     assert!(asks_for_list("--db new"));
     assert!(asks_for_list("--db new --replace-tables"));
 
-    // Early releases wrote no record of a restore, so its marks are unknown.
-    for name in names(&host.path("new")) {
+    // Early releases wrote no record of a restore, so the cursor may have skipped some marks.
+    fs::remove_dir_all(host.path("db/blob_info_snapshots")).expect("removed");
+    for name in names(&host.path("db")) {
         if name.starts_with("TABLES_ORIGIN") {
-            fs::remove_file(host.path("new").join(name)).expect("removed");
+            fs::remove_file(host.path("db").join(name)).expect("removed");
         }
     }
-    fs::remove_dir_all(host.path("new/blob_info_snapshots")).expect("removed");
-    assert!(asks_for_list("--db new --replace-tables"));
+    assert!(asks_for_list("--db db --replace-tables"));
 }
