@@ -6,7 +6,8 @@ use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
 use serde_json::Value;
 
 use super::Node;
-use crate::support::{command, names};
+use crate::scripted::{Scripted, file};
+use crate::support::{blob_snapshot, command, names, run};
 
 const FILE: &str = "blob-snapshot-peers";
 const BOOTSTRAP: &str = "bootstrap --config node.yaml";
@@ -103,6 +104,103 @@ fn peers_file_is_rejected_if_invalid_or_world_writable() {
     is_refused("not a regular file");
 }
 
+/// Lets every user reach the node's files. Skips the test if a parent directory prevents that.
+fn make_public_or_skip(node: &Node) -> bool {
+    set_mode(node, ".", 0o755);
+    let dir = node.dir().canonicalize().expect("a directory");
+    let is_public = dir.ancestors().all(|dir| {
+        let permissions = dir.metadata().expect("a directory").permissions();
+        permissions.mode() & 0o001 != 0
+    });
+    if !is_public {
+        test_support::skip("other users cannot enter the temporary directory");
+    }
+    is_public
+}
+
+/// Serves the store `c` to any client.
+fn serve_store(node: &Node) -> Scripted {
+    let store = node.dir().join("c");
+    Scripted::start(move |request| file(request, &store.join(&request.path)))
+}
+
+#[test]
+fn peers_file_with_a_secret_is_rejected_if_everyone_can_read_it() {
+    let node = node_with_peers();
+    if !make_public_or_skip(&node) {
+        return;
+    }
+    let server = serve_store(&node);
+    let host = &server.host;
+
+    for url in [
+        format!("http://user:SECRET@{host}"),
+        format!("http://SECRET@{host}"),
+        format!("http://:SECRET@{host}"),
+        format!("http://{host}/?n=1&token=SECRET78"),
+        format!("http://{host}/?SECRET78"),
+    ] {
+        node.write(FILE, format!("b\n{url}\n"));
+        for outcome in [node.status(""), node.run(BOOTSTRAP)] {
+            let words = [FILE, "line 2 has a password", "chgrp walrus", "chmod 640"];
+            let outcome = outcome.refused(3, &words);
+            assert!(!outcome.stderr.contains("SECRET"), "{outcome:?}");
+        }
+    }
+    assert_eq!(server.heads(), [""; 0]);
+}
+
+#[test]
+fn peers_file_may_have_a_secret_if_its_mode_or_its_directory_protects_it() {
+    let node = node_with_peers();
+    if !make_public_or_skip(&node) {
+        return;
+    }
+    let server = serve_store(&node);
+    node.write(FILE, format!("b\nhttp://user:SECRET@{}\n", server.host));
+
+    for (file_mode, directory_mode) in [(0o640, 0o755), (0o644, 0o750)] {
+        set_mode(&node, FILE, file_mode);
+        set_mode(&node, ".", directory_mode);
+        node.is("agrees", "");
+    }
+
+    // Only the directories of a symlink's target count.
+    set_mode(&node, ".", 0o755);
+    fs::create_dir(node.dir().join("private")).expect("created");
+    set_mode(&node, "private", 0o700);
+    fs::rename(node.dir().join(FILE), node.dir().join("private/peers")).expect("moved");
+    symlink("private/peers", node.dir().join(FILE)).expect("linked");
+    node.is("agrees", "");
+}
+
+#[test]
+fn peers_file_without_a_secret_may_be_readable_by_everyone() {
+    let node = node_with_peers();
+    if !make_public_or_skip(&node) {
+        return;
+    }
+    let server = serve_store(&node);
+    let url = server.url();
+
+    for line in [
+        url.clone(),
+        format!("{url}/?download=1&network=testnet"),
+        format!("{url}  # It was http://user:password@example.com"),
+        // Other tools put a bucket's settings into its query.
+        "s3://bucket?region=eu-west-1".to_owned(),
+    ] {
+        node.write(FILE, format!("b\nc\n{line}\n"));
+        let mut status = blob_snapshot();
+        status.current_dir(node.dir()).env_clear();
+        status.env("AWS_ENDPOINT_URL", &url);
+        status.env("AWS_SKIP_SIGNATURE", "true");
+        let options = "status --config node.yaml --state state --n-shards 10";
+        let outcome = run(status.args(options.split(' '))).exits(0);
+        assert!(outcome.stderr.contains("using 3 peers"), "{outcome:?}");
+    }
+}
+
 #[test]
 fn peers_file_of_another_user_is_rejected_in_a_world_writable_directory() {
     let node = node_with_peers();
@@ -148,8 +246,14 @@ fn bootstrap_with_the_if_absent_option_ignores_the_peers_file_on_a_healthy_node(
     let created = node.run(&line).exits(0).json();
     assert_eq!(created["peers_file"], full_path(&node, FILE));
 
-    node.write(FILE, "ftp://invalid");
-    assert_eq!(node.run(&line).exits(0).json()["exists"], true);
+    set_mode(&node, ".", 0o755);
+    for refused in ["ftp://invalid", "https://user:SECRET@peer.invalid"] {
+        node.write(FILE, refused);
+        assert_eq!(node.run(&line).exits(0).json()["exists"], true);
+    }
+
+    let with_signature = format!("{line} --peer az://container?sig=SECRET");
+    assert_eq!(node.run(&with_signature).exits(0).json()["exists"], true);
 }
 
 #[test]
