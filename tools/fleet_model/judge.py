@@ -186,6 +186,9 @@ class Judge:
                 is_founded = is_missing if self.truth.is_invalid(blob) else wins
                 self.require(is_founded, Rule.RIGHT_TOLD_DIFFERS, who, count)
             return
+        if self.has_outvoted_mark(answers, report):
+            self.network.counts["differs with a mark that most nodes lack"] += 1
+            return
 
         is_right = not (self.truth.flaws(own) if own else who.database.flaws)
         if epoch in self.certified:
@@ -206,6 +209,21 @@ class Judge:
             right += flawed < len(listings) and not peer.is_impostor
         self.require(right <= wrong, Rule.RIGHT_TOLD_DIFFERS, who, f"{right} to {wrong}: {count}")
         self.network.counts["differs of right nodes without a visible majority"] += 1
+
+    def has_outvoted_mark(
+        self, answers: dict[Operator, set[Listing]], report: dict[str, Any]
+    ) -> bool:
+        """Whether most nodes lack a mark that the node has, although they have others."""
+        own = [dispute["blob_id"] for dispute in report["disputed_marks"] if dispute["node_has_it"]]
+        for blob in map(decode_blob_id, own):
+            opponents = sum(
+                peer.is_impostor
+                or any(listing.marks and blob not in listing.marks for listing in listings)
+                for peer, listings in answers.items()
+            )
+            if self.network.is_majority(opponents):
+                return True
+        return False
 
     def known_answers(self, who: Operator, peer: Peer, epoch: int) -> set[Listing]:
         """A store that is offline counts with its last answer, if the node had this epoch then."""

@@ -36,13 +36,26 @@ impl SavedLists {
     /// Adds the saved lists of `epoch` to those that were downloaded.
     pub(crate) fn add_to(&self, lists: &mut Lists, epoch: Epoch) {
         for (digest, marks) in &self.lists {
-            // The cache omits the list's flag `is_complete`, which counting marks does not need.
-            if let Ok(list) = InvalidBlobs::new(epoch, from_stored(marks)) {
+            if let Some(list) = to_list(epoch, marks, digest) {
                 lists.read.entry(*digest).or_insert(list);
                 lists.failures.remove(digest);
             }
         }
     }
+}
+
+/// Rebuilds a cached list. The cache omits whether the list is complete, but its `digest` covers
+/// that label.
+fn to_list(
+    epoch: Epoch,
+    marks: &[StoredMark],
+    digest: &InvalidBlobsDigest,
+) -> Option<InvalidBlobs> {
+    let complete = InvalidBlobs::complete(epoch, from_stored(marks)).ok()?;
+    if complete.digest() == *digest {
+        return Some(complete);
+    }
+    InvalidBlobs::new(epoch, from_stored(marks)).ok()
 }
 
 fn to_stored(list: &InvalidBlobs) -> Vec<StoredMark> {
