@@ -127,6 +127,11 @@ impl FilesCheck {
         }
     }
 
+    /// Replaces the result, because the caller has found a `problem` that the files do not show.
+    pub(crate) fn set_damaged(&mut self, problem: String) {
+        *self = Self::with_problem(FilesCondition::Damaged, Some(problem));
+    }
+
     fn with_problem(condition: FilesCondition, problem: Option<String>) -> Self {
         let check = Self::new(condition, problem.as_deref().unwrap_or_default());
         Self { problem, ..check }
