@@ -93,6 +93,32 @@ fn status_reports_a_replaced_log_until_the_node_has_flushed() {
 }
 
 #[test]
+fn status_reports_a_cut_log_that_the_running_node_has_finished_but_still_needs() {
+    let host = stopped_node();
+    let node = start_and_write(&host);
+    let log = newest_log(&host);
+    // This starts a new log, which stays empty. The other column families still need the old one.
+    flush_file_of(&node, "metadata");
+    assert_quiet_success(&host, STATUS);
+
+    let intact = fs::read(&log).expect("a log");
+    fs::write(&log, &intact[..300]).expect("written");
+    host.run(STATUS).refused(3, &["is corrupt or truncated"]);
+    assert_eq!(lost_writes_metric(&host).as_deref(), Some("1"));
+}
+
+#[test]
+fn status_accepts_an_incomplete_record_in_the_log_that_the_running_node_writes() {
+    let host = stopped_node();
+    // The node has crashed before, which has left such a record in an earlier log too.
+    host.tear_wal("db");
+    let node = start_and_write(&host);
+    flush_file_of(&node, "metadata");
+    host.tear_wal("db");
+    assert_quiet_success(&host, STATUS);
+}
+
+#[test]
 fn status_reports_a_manifest_that_was_replaced_with_a_copy() {
     for replace in [rotate, move_away] {
         let host = stopped_node();
