@@ -4,6 +4,8 @@ use std::cell::Cell;
 use std::io::{self, BufReader, Read as _};
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::Duration;
 
 use snapshot_file::{Progress, encode_blob};
 use snapshot_format::BlobId;
@@ -24,6 +26,14 @@ type Reply = (u16, &'static str);
 
 /// The publisher takes the blob, and closes the connection.
 const NO_REPLY: Reply = (0, "");
+
+/// The body of a reply that comes only after [`pause_until_late`].
+const LATE: &str = "late";
+
+/// Simulates a publisher that works for more than five seconds of the fast clock.
+fn pause_until_late() {
+    thread::sleep(fast_clock::scaled(Duration::from_secs(6)));
+}
 
 /// Starts a server that gives `answers`, one for each request, and then behaves like a publisher of
 /// a network with `shards` shards. Returns its address, and the first lines of the requests.
@@ -46,6 +56,10 @@ fn publisher(shards: u16, answers: &'static [Reply]) -> (Location, Arc<Mutex<Vec
             let (answers, stored) = &mut *state.lock().expect("no panic");
             match answers.next() {
                 Some(&NO_REPLY) => return None,
+                Some(&(status, LATE)) => {
+                    pause_until_late();
+                    (status, LATE.to_owned())
+                }
                 Some((status, answer)) => (*status, (*answer).to_owned()),
                 None => (200, store(&body, shards, stored)),
             }
@@ -121,10 +135,6 @@ fn upload_to_a_walrus_publisher_is_retried_after_a_timeout_of_its_proxy() {
 
 #[test]
 fn upload_to_a_walrus_publisher_ends_after_two_attempts_that_may_have_been_paid_for() {
-    if fast_clock::ran_in_child() {
-        return;
-    }
-
     let cases: [&[Reply]; 4] = [
         &[(504, ""), (504, "")],
         &[(524, ""), (524, "")],
@@ -137,6 +147,59 @@ fn upload_to_a_walrus_publisher_ends_after_two_attempts_that_may_have_been_paid_
         assert!(error.contains("may have paid for two uploads"), "{error}");
         assert_eq!(asked.lock().expect("no panic").len(), answers.len());
     });
+}
+
+#[test]
+fn upload_to_a_walrus_publisher_ends_after_two_late_failures_of_its_proxy() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
+    let (publisher, asked) = publisher(100, &[(502, LATE), (503, LATE)]);
+    let error = send(&publisher, 1000).expect_err("in doubt").to_string();
+    assert!(error.contains("may have paid for two uploads"), "{error}");
+    assert_eq!(asked.lock().expect("no panic").len(), 2);
+}
+
+#[test]
+fn upload_to_a_walrus_publisher_is_retried_while_its_proxy_fails_at_once() {
+    let (publisher, _) = publisher(100, &[(502, ""), (502, ""), (503, ""), (503, "")]);
+    assert!(send(&publisher, 1000).expect("stored").is_new);
+}
+
+#[test]
+fn upload_to_a_walrus_publisher_is_retried_after_late_failures_if_the_blob_was_not_taken() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
+    // The proxy reads no body, and leaves its connections open.
+    let connections = Arc::new(Mutex::new(Vec::new()));
+    let accepted = Arc::clone(&connections);
+    let address = listen(move |client| {
+        Request::read(&mut BufReader::new(&client))?;
+        let mut accepted = accepted.lock().expect("no panic");
+        accepted.push(client.try_clone().ok()?);
+        let status = if accepted.len() <= 2 { 502 } else { 403 };
+        pause_until_late();
+        Answer(status, "Retry-After: 0\r\n".into(), Vec::new()).send(&mut &client)
+    });
+
+    // This is more than the buffers of a connection hold.
+    let size = 256 << 20;
+    let file = tempfile::tempfile().expect("a file");
+    file.set_len(size).expect("extended");
+    let snapshot = Snapshot {
+        file: &file,
+        size,
+        blob_id: BlobId::new([0; 32]),
+    };
+    let url = format!("http://{address}").parse().expect("a URL");
+    let result = store_blob(&url, &snapshot, NonZeroU32::MIN, &Progress::new(), &|_| {});
+
+    let error = result.expect_err("refused").to_string();
+    assert!(error.contains("403"), "{error}");
+    assert_eq!(connections.lock().expect("no panic").len(), 3);
 }
 
 #[test]
