@@ -224,14 +224,21 @@ impl Shared {
 /// request itself.
 fn accept_socks_handshake(mut stream: &TcpStream) -> Option<()> {
     const NO_AUTHENTICATION: [u8; 2] = [SOCKS_VERSION, 0];
+    const HAS_NAME: u8 = 3;
     const CONNECTED: [u8; 10] = [SOCKS_VERSION, 0, 0, 1, 0, 0, 0, 0, 0, 0];
 
     let mut greeting = [0; 3];
     stream.read_exact(&mut greeting).ok()?;
     stream.write_all(&NO_AUTHENTICATION).ok()?;
 
-    let mut connect_request = [0; 10];
-    stream.read_exact(&mut connect_request).ok()?;
+    // The request ends with an IPv4 address, or with a name after its length, and then a port.
+    let mut request_start = [0; 5];
+    stream.read_exact(&mut request_start).ok()?;
+    let rest_of_address = match request_start {
+        [.., HAS_NAME, length] => usize::from(length),
+        _ => 3,
+    };
+    stream.read_exact(&mut vec![0; rest_of_address + 2]).ok()?;
     stream.write_all(&CONNECTED).ok()
 }
 

@@ -257,7 +257,10 @@ fn fetch_fails_if_the_given_committee_is_older_than_the_requested_epoch() {
 fn fetch_names_an_unreachable_proxy_and_its_environment_variable() {
     let (made, dir) = (made(), temp_dir());
     let good = Server::start(made.files.clone(), |_| Fault::Nothing);
-    let mut command = fetch(&[&good], made, &dir.path().join("a.bin"));
+    let mut command = fetch(&[], made, &dir.path().join("a.bin"));
+    // Plain HTTP to `127.0.0.1` would use no proxy. This address leads to the same server.
+    let address = good.address.replace("127.0.0.1", "0.0.0.0");
+    command.args(["--from", &format!("http://{address}")]);
     for name in ["no_proxy", "NO_PROXY", "HTTP_PROXY"] {
         command.env_remove(name);
     }
@@ -265,7 +268,7 @@ fn fetch_names_an_unreachable_proxy_and_its_environment_variable() {
     let expected = "the proxy 127.0.0.1:1, which is set in http_proxy";
     let told = run(&mut command).refused(3, &[expected]).stderr;
     assert!(!told.contains("s3cret"), "{told}");
-    run(command.env("no_proxy", "127.0.0.1")).exits(0);
+    run(command.env("no_proxy", "0.0.0.0")).exits(0);
 }
 
 #[test]
@@ -285,20 +288,21 @@ fn fetch_explains_how_to_pass_a_password_if_the_proxy_requires_one() {
         command.args(["fetch", "-o", "a.bin", "--from", from]);
         run(command.args(["--expect-blob-id", &made.blob_id.to_string()]))
     };
-    // Nothing listens at this address: only the proxy answers.
-    through(format!("socks5://{}", proxy.address), "http://127.0.0.1:1").exits(0);
+    // Only the proxy gets this name, so it is not looked up.
+    let mirror = "http://mirror.invalid";
+    through(format!("socks5h://{}", proxy.address), mirror).exits(0);
     fs::remove_file(dir.path().join("a.bin")).expect("fetched");
-    for from in ["http://127.0.0.1:1", "https://127.0.0.1:1"] {
+    for from in [mirror, "https://mirror.invalid"] {
         let expected = "http://USER:PASSWORD@HOST:PORT";
         let told = through(strict.url(), from).refused(3, &[expected]).stderr;
         assert!(!told.contains("hint"), "{told}");
     }
     // The # makes the user and the start of the password look like a host and a port.
     let cut = "http://127.0.0.1:3#s3cret@127.0.0.1:1".to_owned();
-    let told = through(cut, "http://127.0.0.1:2").refused(3, &["set in http_proxy https_proxy"]);
+    let told = through(cut, mirror).refused(3, &["set in http_proxy https_proxy"]);
     assert!(!told.stderr.contains("127.0.0.1:3"), "{}", told.stderr);
-    let down = "socks5://127.0.0.1:1".to_owned();
-    through(down, "http://127.0.0.1:2").refused(3, &["password in http_proxy https_proxy"]);
+    let down = "socks5h://127.0.0.1:1".to_owned();
+    through(down, mirror).refused(3, &["password in http_proxy https_proxy"]);
 
     // A publisher and a bucket behind the proxy.
     let snapshot = dir.path().join("snapshot_epoch_9.bin");

@@ -1,6 +1,9 @@
 //! Mirrors, aggregators, publishers and buckets as they really behave, and the secrets that
 //! requests to them contain.
 
+mod endpoints;
+mod loopback;
+
 use std::fs;
 use std::path::Path;
 
@@ -59,21 +62,27 @@ fn bucket(
 ) -> Scripted {
     let root = dir.path().join("store");
     Scripted::start(move |request| {
-        let path = root.join(request.path.trim_start_matches("bucket/"));
-        quirk(request).unwrap_or_else(|| match request.method.as_str() {
-            _ if request.query.contains("list-type") => listing(&root),
-            "PUT" => {
-                fs::write(path, &request.body).expect("written");
-                with_header(200, "ETag: \"1\"")
-            }
-            "DELETE" => {
-                fs::remove_file(path).expect("removed");
-                answer(204, "")
-            }
-            "POST" => answer(405, "<Error><Code>MethodNotAllowed</Code></Error>"),
-            _ => file(request, &path),
-        })
+        let key = request.path.trim_start_matches("bucket/");
+        quirk(request).unwrap_or_else(|| answer_as_bucket(&root, key, request))
     })
+}
+
+/// The answer to a `request` for the file `key` of a bucket whose files are in `root`.
+fn answer_as_bucket(root: &Path, key: &str, request: &Request) -> Answer {
+    let path = root.join(key);
+    match request.method.as_str() {
+        _ if request.query.contains("list-type") => listing(root),
+        "PUT" => {
+            fs::write(path, &request.body).expect("written");
+            with_header(200, "ETag: \"1\"")
+        }
+        "DELETE" => {
+            fs::remove_file(path).expect("removed");
+            answer(204, "")
+        }
+        "POST" => answer(405, "<Error><Code>MethodNotAllowed</Code></Error>"),
+        _ => file(request, &path),
+    }
 }
 
 fn listing(root: &Path) -> Answer {
@@ -180,7 +189,7 @@ fn fetch_and_publish_do_not_forward_access_tokens_when_redirected_to_another_hos
     let azure = format!("AZURE_STORAGE_ACCOUNT_NAME=a AZURE_ENDPOINT={url}");
     for line in [
         format!("AWS_ENDPOINT_URL={url} {KEYS} AWS_SESSION_TOKEN={SECRET} {FETCH} s3://bucket"),
-        format!("{azure} {FETCH} az://bucket?sig={SECRET}"),
+        format!("{azure} AZURE_STORAGE_SAS_TOKEN=sig={SECRET} {FETCH} az://bucket"),
         format!("WALRUS_PUBLISHER_TOKEN={SECRET} publish 11.bin --to walrus+{url}/?key={SECRET}"),
     ] {
         assert_no_secret(&shell(&dir, &line).refused(3, &["final"]).stderr);
@@ -237,7 +246,7 @@ fn fetch_and_publish_do_not_print_secrets_that_a_server_echoes_in_its_response()
         format!(
             "AWS_ENDPOINT_URL=http://{page} {KEYS} AWS_SESSION_TOKEN={SECRET} {FETCH} s3://bucket"
         ),
-        format!("{azure} publish 11.bin --to az://bucket?sig={SECRET}"),
+        format!("{azure} AZURE_STORAGE_SAS_TOKEN=sig={SECRET} publish 11.bin --to az://bucket"),
     ] {
         let outcome = shell(&dir, &format!("{line} --json")).exits(3);
         assert!(

@@ -1,0 +1,142 @@
+//! A bucket's endpoint that can be forged, or that has the bucket's name in its host.
+//!
+//! The servers here are proxies, which see the complete URL, so no name is resolved.
+
+use std::fs;
+
+use super::{FETCH, KEYS, answer_as_bucket, bucket, published, shell};
+use crate::scripted::{Answer, Scripted, answer};
+use crate::support::TempDir;
+
+const FETCH_FROM_PEER: &str = "fetch -o out.bin --n-shards 10 --dry-run --peer";
+
+/// Serves the files of `store` as `http://HOST/bucket`. If there is a `listing_error`, that is the
+/// status and the code with which a listing fails.
+fn bucket_at(dir: &TempDir, host: &str, listing_error: Option<(u16, &'static str)>) -> Scripted {
+    let root = dir.path().join("store");
+    let start = format!("http://{host}/bucket");
+    Scripted::start(move |request| {
+        if let Some((status, code)) = listing_error
+            && request.query.contains("list-type")
+        {
+            return s3_error(status, code);
+        }
+        match request.path.strip_prefix(&start) {
+            Some(key) => answer_as_bucket(&root, key.trim_start_matches('/'), request),
+            None => answer(403, ""),
+        }
+    })
+}
+
+fn s3_error(status: u16, code: &str) -> Answer {
+    answer(status, &format!("<Error><Code>{code}</Code></Error>"))
+}
+
+#[test]
+fn bucket_is_no_proof_if_its_endpoint_is_plain_http_on_another_machine() {
+    let dir = published();
+    let profile = "[default]\nendpoint_url = http://far.test\n";
+    fs::write(dir.path().join("config"), profile).expect("written");
+    let proxy = bucket_at(&dir, "far.test", None);
+    let common = format!(
+        "all_proxy={} {KEYS} AZURE_STORAGE_ACCOUNT=a AZURE_SKIP_SIGNATURE=true \
+         GOOGLE_SKIP_SIGNATURE=true",
+        proxy.url()
+    );
+
+    for (scheme, setting) in [
+        ("s3", "AWS_ENDPOINT_URL=http://far.test"),
+        ("s3", "AWS_ENDPOINT=http://far.test"),
+        ("s3", "AWS_CONFIG_FILE=config"),
+        (
+            "s3",
+            "AWS_ENDPOINT_URL=https://far.test AWS_ENDPOINT_URL_S3=http://far.test",
+        ),
+        ("az", "AZURE_STORAGE_ENDPOINT=http://far.test"),
+        ("az", "AZURE_ENDPOINT=http://far.test"),
+        ("gs", "GOOGLE_BASE_URL=http://far.test"),
+    ] {
+        let line = format!("{common} {setting} {FETCH_FROM_PEER} {scheme}://bucket");
+        shell(&dir, &line).refused(2, &["cannot be a proof", "in its endpoint"]);
+    }
+    assert_eq!(proxy.heads(), [""; 0]);
+
+    // A mirror proves nothing, so it may use plain HTTP.
+    let line = format!("{common} AWS_ENDPOINT_URL=http://far.test {FETCH} s3://bucket");
+    shell(&dir, &line).exits(0);
+}
+
+#[test]
+fn bucket_is_a_proof_if_its_own_endpoint_is_on_this_machine_or_uses_https() {
+    let dir = published();
+    let local = bucket(&dir, |_| None).url();
+    let proxy = Scripted::start(|_| answer(403, ""));
+    let common = format!("all_proxy={} no_proxy=127.0.0.1 {KEYS}", proxy.url());
+    let fetch = |settings: &str| {
+        let line = format!("{common} {settings} {FETCH_FROM_PEER} s3://bucket");
+        shell(&dir, &line)
+    };
+
+    for settings in [
+        format!("AWS_ENDPOINT_URL={local}"),
+        // These plain endpoints are those of other services.
+        format!("AWS_ENDPOINT_URL=http://far.test AWS_ENDPOINT_URL_S3={local}"),
+        format!("AWS_ENDPOINT_URL={local} AWS_METADATA_ENDPOINT=http://far.test"),
+        format!("AWS_ENDPOINT_URL={local} AZURE_ENDPOINT=http://far.test"),
+    ] {
+        fetch(&settings).exits(0);
+    }
+    assert_eq!(proxy.heads(), [""; 0]);
+
+    // The peer is accepted and asked. Only the proxy refuses.
+    fetch("AWS_ENDPOINT_URL=https://far.test").exits(3);
+    assert!(proxy.heads()[0].starts_with("CONNECT far.test:443"));
+}
+
+#[test]
+fn publish_fails_if_the_server_takes_the_bucket_from_the_host_of_the_endpoint() {
+    let dir = published();
+    // To such a server, a listing of `/bucket` is a request for a file of that name.
+    let proxy = bucket_at(&dir, "bucket.s3.test", Some((404, "NoSuchKey")));
+    let line = format!(
+        "http_proxy={} {KEYS} AWS_ENDPOINT_URL=http://bucket.s3.test publish 11.bin --to \
+         s3://bucket",
+        proxy.url()
+    );
+    shell(&dir, &line).refused(3, &["s3://bucket", "remove that name from the endpoint"]);
+    assert_eq!(proxy.heads().len(), 1);
+}
+
+#[test]
+fn publish_works_if_the_host_of_the_endpoint_only_happens_to_start_with_the_bucket() {
+    let dir = published();
+    for listing_error in [None, Some((403, "AccessDenied"))] {
+        let proxy = bucket_at(&dir, "bucket.s3.test", listing_error);
+        let line = format!(
+            "http_proxy={} {KEYS} AWS_ENDPOINT_URL=http://bucket.s3.test publish 11.bin --to \
+             s3://bucket",
+            proxy.url()
+        );
+        shell(&dir, &line).exits(0);
+    }
+}
+
+#[test]
+fn publish_does_not_test_an_endpoint_whose_requests_name_the_bucket_once() {
+    let dir = published();
+    for (setting, host) in [
+        ("", "s3.test"),
+        ("", "buckets.s3.test"),
+        ("AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true", "bucket.s3.test"),
+    ] {
+        let proxy = Scripted::start(|_| answer(403, ""));
+        let line = format!(
+            "http_proxy={} {KEYS} {setting} AWS_ENDPOINT_URL=http://{host} publish 11.bin --to \
+             s3://bucket",
+            proxy.url()
+        );
+        shell(&dir, &line).refused(3, &["403"]);
+        let heads = proxy.heads().concat();
+        assert!(!heads.contains("list-type"), "{heads}");
+    }
+}
