@@ -32,6 +32,7 @@ const LATE: &str = "late";
 
 /// Simulates a publisher that works for more than five seconds of the fast clock.
 fn pause_until_late() {
+    #[expect(clippy::disallowed_methods, reason = "the slowness is simulated")]
     thread::sleep(fast_clock::scaled(Duration::from_secs(6)));
 }
 
@@ -180,9 +181,11 @@ fn upload_to_a_walrus_publisher_is_retried_after_late_failures_if_the_blob_was_n
         Request::read(&mut BufReader::new(&client))?;
         let mut accepted = accepted.lock().expect("no panic");
         accepted.push(client.try_clone().ok()?);
-        let status = if accepted.len() <= 2 { 502 } else { 403 };
+        if accepted.len() > 2 {
+            return Answer(403, String::new(), Vec::new()).send(&mut &client);
+        }
         pause_until_late();
-        Answer(status, "Retry-After: 0\r\n".into(), Vec::new()).send(&mut &client)
+        Answer(502, "Retry-After: 0\r\n".into(), Vec::new()).send(&mut &client)
     });
 
     // This is more than the buffers of a connection hold.
