@@ -192,7 +192,11 @@ class Judge:
 
         is_right = not (self.truth.flaws(own) if own else who.database.flaws)
         if epoch in self.certified:
-            self.require(not is_right, Rule.RIGHT_TOLD_DIFFERS, who, "it is certified")
+            # A node that writes another format version has the right rows, but loses its vote.
+            version = 2 if epoch >= self.network.chain.version_2_from else 1
+            has_other_version = own is not None and own.version != version
+            is_founded = not is_right or has_other_version
+            self.require(is_founded, Rule.RIGHT_TOLD_DIFFERS, who, "it is certified")
             return
         is_contradicted = any(
             listing.snapshot != own for listings in answers.values() for listing in listings
