@@ -227,8 +227,11 @@ impl Blob {
             }
             Err(EncodeError::Changed) => Err(self.source.changed("it was written to")),
             Err(error) => {
-                let advice = match error {
-                    EncodeError::Spill(_) => "set TMPDIR to a directory with room for the file",
+                let advice = match &error {
+                    // More room would not help against changed bytes.
+                    EncodeError::Spill(cause) if cause.kind() != io::ErrorKind::InvalidData => {
+                        "set TMPDIR to a directory with room for the file"
+                    }
                     _ => "",
                 };
                 let error = CliError::new(FailureKind::Snapshot, error);
