@@ -123,6 +123,8 @@ impl Host {
         );
         let has_hook_written = output.contains("serialized blob info snapshot");
         assert_eq!(has_hook_written, expected == Expected::Live, "{context}");
+        let has_hook_encoded = output.contains("the hook has encoded the snapshot for the node");
+        assert_eq!(has_hook_encoded, expected == Expected::Live, "{context}");
 
         let mut expected_names = match expected {
             Expected::Live => vec![format!("snapshot_epoch_{epoch}.invalid-blobs")],

@@ -36,6 +36,9 @@ const TABLES: [&str; 5] = [
 /// The node prints this instead of running its own writer.
 const OWN_WRITER: &str = "the node's own writer runs";
 
+/// The node prints this instead of running its own encoder.
+const OWN_ENCODER: &str = "the node's own encoder runs";
+
 fn boundary(epoch: u32) -> EpochBoundary {
     EpochBoundary {
         epoch: Epoch(epoch),
@@ -69,6 +72,7 @@ fn main() -> Result {
         }
     }
     pass_epochs_with_bad_list()?;
+    supervise_encoding()?;
     println!("each node stays up after two aborts");
     Ok(())
 }
@@ -111,6 +115,29 @@ fn supervise(mode: &str, way: &str, table: &str) -> Result {
     let path = directory.path();
     add_bad_row(path, table)?;
 
+    let metrics = abort_twice_and_stay_up(path, mode, way)?;
+    let has_file = path.join(DIRECTORY).join("snapshot_epoch_1.bin").exists();
+    if has_file != (table == AGGREGATE) {
+        return Err("only a bad row of the snapshot's own tables may cost the hook's file".into());
+    }
+    if way == "handler" && has_file == metrics.contains(OWN_WRITER) {
+        return Err("the node's own writer must run exactly if the hook has no file".into());
+    }
+    Ok(())
+}
+
+/// The node panics whenever it gets the hook's metadata.
+fn supervise_encoding() -> Result {
+    let directory = tempfile::tempdir()?;
+    let output = abort_twice_and_stay_up(directory.path(), "live", "encoding")?;
+    if output.contains(OWN_WRITER) || !output.contains(OWN_ENCODER) {
+        return Err("the node must use the hook's file, and its own encoder".into());
+    }
+    Ok(())
+}
+
+/// Returns the output of the third start.
+fn abort_twice_and_stay_up(path: &Path, mode: &str, way: &str) -> Result<String> {
     let start = || start_node(path, mode, way, 1);
     for number in 1..=2 {
         let status = start()?.status;
@@ -127,14 +154,7 @@ fn supervise(mode: &str, way: &str, table: &str) -> Result {
     if !metrics.contains("\nblob_info_snapshot_error_total 1\n") {
         return Err(format!("the hook did not count one error:\n{metrics}").into());
     }
-    let has_file = path.join(DIRECTORY).join("snapshot_epoch_1.bin").exists();
-    if has_file != (table == AGGREGATE) {
-        return Err("only a bad row of the snapshot's own tables may cost the hook's file".into());
-    }
-    if way == "handler" && has_file == metrics.contains(OWN_WRITER) {
-        return Err("the node's own writer must run exactly if the hook has no file".into());
-    }
-    Ok(())
+    Ok(metrics)
 }
 
 /// One run of the node, which prints the hook's metrics. It always replays the boundary, as if each
@@ -159,6 +179,14 @@ async fn run_node(path: &Path, mode: &str, way: &str, boundary: EpochBoundary) -
         println!("{OWN_WRITER}");
     }
     hook.idle().await;
+
+    if way == "encoding" {
+        let accept = |_: &[u8]| -> std::io::Result<()> { panic!("the node's slivers are wrong") };
+        let encoding = hook.encode_snapshot(boundary.epoch, 10, accept);
+        if encoding.await.is_none() {
+            println!("{OWN_ENCODER}");
+        }
+    }
 
     hook.shutdown().await;
     print!(
