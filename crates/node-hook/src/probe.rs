@@ -59,7 +59,7 @@ steps! {
     SyncSnapshotName,
     SnapshotDone,
 
-    // A finished checkpoint or snapshot that is read for its content digest or blob ID.
+    // A finished checkpoint or snapshot that is read for its content digest or its encoding.
     ReadRows,
 
     // The path of the artifact before the step. `SetAside` moves a damaged artifact out of the way,
@@ -84,7 +84,8 @@ pub trait Probe: Send + Sync + 'static {
     /// An error prevents the step, which then fails with it.
     fn step(&self, step: Step, path: &Path) -> io::Result<()>;
 
-    /// Called before a content digest or blob ID pauses for more urgent work.
+    /// Called before a content digest, blob ID or list of invalid blobs pauses for more urgent
+    /// work.
     fn paused(&self) {}
 
     /// Called before the hook creates or removes an attempt marker: an empty file that exists while
@@ -97,7 +98,8 @@ pub trait Probe: Send + Sync + 'static {
         Ok(())
     }
 
-    /// The free bytes on the disk of `path`, which decide whether checkpoints are taken and kept.
+    /// The free bytes on the disk of `path`, which decide whether checkpoints are taken and kept,
+    /// and whether a file is encoded.
     ///
     /// # Errors
     ///

@@ -1,4 +1,5 @@
-//! Decides whether the disk has room for checkpoints (`docs/checkpoints.md`, "Limits").
+//! Decides whether the disk has room for checkpoints (`docs/checkpoints.md`, "Limits"), and for the
+//! encoder's temporary file.
 //!
 //! A new checkpoint consists of hard links, and takes no space. It grows as the database deletes
 //! the linked files, so the disk fills up although the database does not grow.
@@ -16,7 +17,7 @@ use crate::error::{HookError, Result};
 
 /// The bytes that the hook always leaves free, so that the node can flush a memtable. RocksDB stops
 /// if a flush fails.
-pub(crate) const ROOM_FOR_THE_NODE: u64 = 64 << 20;
+pub(super) const ROOM_FOR_THE_NODE: u64 = 64 << 20;
 
 /// With fewer free bytes than this, checkpoints that hold deleted files are removed. Even at its
 /// disk's full speed, a node needs seconds to fill this space, which leaves time for the removal.
@@ -37,11 +38,18 @@ impl Artifacts {
     /// Fails if the disk is so full that a new checkpoint would have to be removed at once. A
     /// checkpoint also flushes the memtables, and the `NodeStore` checks the space for that.
     pub(super) fn require_room_for_checkpoint(&self) -> Result<()> {
+        // A new checkpoint consists of hard links.
+        self.require_room(0)
+    }
+
+    /// Fails unless the hook can write `bytes` more bytes, and still leave room for the node.
+    pub(crate) fn require_room(&self, bytes: u64) -> Result<()> {
+        let needed = bytes.saturating_add(ROOM_FOR_THE_NODE);
         let available = self.free_space()?;
-        if available < ROOM_FOR_THE_NODE {
+        if available < needed {
             return Err(HookError::Space(SpaceError::TooLittle {
                 path: self.path.clone(),
-                needed: ROOM_FOR_THE_NODE,
+                needed,
                 available,
             }));
         }
