@@ -1,8 +1,9 @@
 //! Runs the starts, boundaries and shutdowns of a node with the guide's set-up, and checks what
 //! `docs/hook.md`, "Guarantees", promises for them.
 //!
-//! The node's own writer stands behind the hook, so no fault of the hook excuses a missing or wrong
-//! file. The file is durable when the node reads it, and stays until the next boundary.
+//! The node's own writer and encoder stand behind the hook, so no fault of the hook excuses a
+//! missing or wrong file or vote. The file is durable when the node gets it, and stays until the
+//! next boundary.
 
 use std::path::PathBuf;
 use std::pin::pin;
@@ -18,7 +19,6 @@ use snapshot_format::Epoch;
 use super::artifacts::Artifacts;
 use super::coverage::Reached;
 use super::member::Member;
-use super::needed::snapshot_path;
 use super::oracle::Oracle;
 use super::report::{CRASHES, Finding};
 use super::surprises;
@@ -33,8 +33,12 @@ struct Before {
     /// The value of the hook's error counter.
     errors: u64,
     is_stalled: bool,
+    /// Whether the stall has hit the job that holds a view, and not startup or the encoding.
+    is_view_stalled: bool,
     /// Whether the hook may give up on the epoch, because it has crashed twice.
     is_abandoned: bool,
+    /// Whether the hook may give up on the epoch's encoding, because that has crashed twice.
+    is_encoding_abandoned: bool,
     /// Whether a rollback has left an artifact of a later epoch.
     has_later_artifact: bool,
     /// Whether the hook may yet report that a crash has interrupted a file.
@@ -112,6 +116,17 @@ impl Member {
 
     fn hook_errors(&self) -> Result<u64, Finding> {
         Ok(self.metric("error_total")?.get_counter().get_value() as u64)
+    }
+
+    /// Whether the hook should have encoded the latest boundary's file, but has not.
+    fn has_encoding_failed(&self) -> bool {
+        self.switch() == Some(Mode::Live) && self.has_passed(Point::OwnEncoder)
+    }
+
+    /// The value of the hook's error counter if only the encoding has failed since `before`, or
+    /// nothing has.
+    fn errors_with_encoding(&self, before: &Before) -> u64 {
+        before.errors + u64::from(self.has_encoding_failed())
     }
 
     /// Sometimes changes the switch of a stopped node, as an operator may.
@@ -222,12 +237,13 @@ impl Member {
             return Err(Finding::internal("no boundary"));
         };
 
-        // The hook is still blocked, so these checks see the files as the node has seen them.
+        // The hook is still blocked, so these checks see the files as they were at the vote.
         self.last_outcome = None;
         if boundary.at.catching_up {
             self.vote_excused_in = Some(epoch);
         } else if !boundary.reprocessing {
             self.check_file(epoch, &before)?;
+            self.check_encoding(&before)?;
         }
         if self.has_passed(Point::HookReturned) {
             self.check_answer(boundary, outcome, &before)?;
@@ -252,12 +268,16 @@ impl Member {
         let artifacts = Artifacts::list(&directory)?;
         let has_later_artifact = artifacts.finished().any(|name| name.epoch > epoch);
         let tables = self.node.as_ref().context(Stopped)?.tables();
+        let is_other_job = self.is_startup_stalled || self.injector.turns.is_encoder_stalled();
+        let is_view_stalled = self.is_paused && !is_other_job;
         let state = self.injector.lock();
         Ok(Before {
             latest_handled: tables.latest_handled_event_index(),
             errors: self.hook_errors()?,
             is_stalled: self.is_paused,
+            is_view_stalled,
             is_abandoned: state.dangers.is_abandoned(&directory, epoch),
+            is_encoding_abandoned: state.dangers.is_encoding_abandoned(&directory, epoch),
             has_later_artifact,
             may_report_crash: !self.has_called_hook && state.stats.sum(CRASHES) > 0,
         })
@@ -291,15 +311,13 @@ impl Member {
 
         // Walrus accepts an existing file without a sync, and does not call the hook then.
         let has_existed = !self.has_passed(Point::HookReturned);
-        let directory = self.hook_directory();
-        let path = snapshot_path(&directory, epoch);
-        if !has_existed && self.injector.lock().unsynced.may_lose(&path) {
+        if !has_existed && self.injector.lock().was_file_unsynced {
             return Err(Finding::Lost(format!(
                 "the hook returned the file of epoch {epoch} before it was durable"
             )));
         }
 
-        let artifacts = Artifacts::list(&directory)?;
+        let artifacts = Artifacts::list(&self.hook_directory())?;
         if artifacts.newest(ArtifactKind::Snapshot) > Some(epoch) {
             return Err(Finding::Other(format!(
                 "a file of a later epoch is left at the boundary of epoch {epoch}: {artifacts}"
@@ -310,6 +328,32 @@ impl Member {
             !has_existed && before.has_later_artifact,
             Reached::LaterFileAtBoundary,
         );
+        Ok(())
+    }
+
+    /// Checks that only mode `live` encodes the file, and that it fails only for a reason.
+    fn check_encoding(&self, before: &Before) -> Result<(), Finding> {
+        let wrong = |problem: &str| Err(Finding::Outcome(format!("the hook {problem}")));
+        let has_encoded = !self.has_passed(Point::OwnEncoder);
+        if has_encoded && self.switch() != Some(Mode::Live) {
+            return wrong("has encoded the file outside mode live");
+        }
+        self.count_if(has_encoded, Reached::HookEncodes);
+        if !self.has_encoding_failed() {
+            return Ok(());
+        }
+
+        let has_timed_out = self.injector.turns.record().has_encoding_timed_out;
+        let has_had_fault = self.injector.lock().injected_faults > 0;
+        if !(has_timed_out || has_had_fault || before.is_encoding_abandoned) {
+            return wrong("has left the encoding to the node without a reason");
+        }
+        if self.hook_errors()? == before.errors {
+            return wrong("has not counted the failure of its encoding");
+        }
+        self.count_if(has_had_fault && !has_timed_out, Reached::EncoderFallback);
+        self.count_if(has_timed_out, Reached::EncodingTimeout);
+        self.count_if(before.is_encoding_abandoned, Reached::EncodingAbandoned);
         Ok(())
     }
 
@@ -324,7 +368,8 @@ impl Member {
         let is_stuck = before.is_stalled && !record.has_resumed_in_time;
         let has_timed_out = record.waited > GRACE;
         let is_live = self.switch() == Some(Mode::Live);
-        if is_live && is_stuck && !self.is_startup_stalled && has_timed_out {
+        // Behind any other job, the boundary waits for the runtime's only blocking thread.
+        if is_live && is_stuck && before.is_view_stalled && has_timed_out {
             return Err(Finding::Harm("waits for a worker that is stuck".to_owned()));
         }
 
@@ -334,7 +379,8 @@ impl Member {
             self.check_outcome(outcome, boundary.at, before.latest_handled)?;
         }
         // The hook counts the crashes of an epoch only once, and may have done so at startup.
-        if has_failed && !before.is_abandoned && self.hook_errors()? == before.errors {
+        let has_counted = self.hook_errors()? > self.errors_with_encoding(before);
+        if has_failed && !before.is_abandoned && !has_counted {
             return Err(Finding::Outcome(
                 "the hook has not counted its failure".to_owned(),
             ));
@@ -383,7 +429,7 @@ impl Member {
             || before.is_abandoned
             || before.has_later_artifact
             || before.may_report_crash;
-        if has_reason || self.hook_errors()? == before.errors {
+        if has_reason || self.hook_errors()? == self.errors_with_encoding(before) {
             return Ok(());
         }
         Err(Finding::Outcome(

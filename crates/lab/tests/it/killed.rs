@@ -307,8 +307,9 @@ fn killed_at_points_and_lines(mode: Mode, seed: u64) {
     let mut node = KilledNode::new(mode, seed);
     let mut points = Point::value_variants().to_vec();
     if mode == Mode::Live {
-        // The hook does not fail here, so the node's writer never runs.
-        points.retain(|point| !matches!(point, Point::FileStaged | Point::FileWritten));
+        // The hook does not fail here, so the node's writer and encoder never run.
+        let fallbacks = [Point::FileStaged, Point::FileWritten, Point::OwnEncoder];
+        points.retain(|point| !fallbacks.contains(point));
     }
     for point in &points {
         let passes = match point {
