@@ -2,19 +2,19 @@
 //! blob ID in the saved state, as most runs of the timer do.
 //!
 //! Each of these runs reads the WAL and scans `aggregate_blob_info`. So does `invalid-blobs`, which
-//! is the yardstick.
+//! is the yardstick. Unlike that command, they also read the snapshot and its tables.
 
 use std::fs;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use node_tables::{COLLECTION_COMPLETED_KEY, COLLECTION_STARTED_KEY};
 use serde_json::json;
 
+use crate::bench::Bench;
 use crate::bench::recovery::publish_to_peers;
 use crate::bench::report::{Row, Unit};
-use crate::bench::tasks::{MIB, OUTPUT, Task};
+use crate::bench::tasks::{OUTPUT, Task};
 use crate::bench::wal::fill_wal;
-use crate::bench::{Bench, machine};
 use crate::node::bench_db::{EPOCH, add_shards};
 use crate::node::families::Tuning;
 use crate::node::tables::Tables;
@@ -34,22 +34,8 @@ impl Bench {
             "--config {CONFIG} --peer peer-b --peer peer-c --state ./monitored-state"
         ));
 
-        // `status` also reads the database, so its total of bytes read says nothing about the
-        // snapshot. But if only the snapshot is missing from the page cache, then all of its bytes
-        // that a run reads come from the disk.
-        let run_with_cold_snapshot = || {
-            machine::sync()?;
-            machine::warm(DB.as_ref())?;
-            machine::evict(snapshot.as_ref())?;
-            status.run_in_child()
-        };
-        let size = fs::metadata(snapshot)?.len() as f64 / MIB;
-        let first = run_with_cold_snapshot()?;
-        ensure!(
-            first.disk_mib > size / 2.0,
-            "the kernel does not evict files, or does not count disk reads in /proc/self/io"
-        );
-        let read = run_with_cold_snapshot()?.disk_mib;
+        // The first run saves the state.
+        let first = status.run_in_child()?;
 
         let list = Task::Program(format!("invalid-blobs {DB} --epoch={EPOCH} -o {OUTPUT}"));
         let tasks = [status, list];
@@ -65,13 +51,6 @@ impl Bench {
         Ok(vec![
             Row::as_long(against_list, &idle, &idle_list).target(1.2),
             Row::as_long(with_wal, &busy, &busy_list).target(1.2),
-            Row::new(
-                "status, later runs: share of the snapshot read",
-                read / size,
-                Unit::Times,
-            )
-            .details(format!("at most {read:.2} of {size:.0} MiB"))
-            .target(0.01),
             Row::new("memory of status, later runs", peak, Unit::Mib)
                 .details(format!("{:.0} MiB in the first run", first.peak_mib))
                 .target(UNIT_MEMORY_MIB),

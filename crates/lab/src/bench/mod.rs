@@ -10,6 +10,7 @@
 
 pub mod baseline;
 mod boundary;
+mod encoding;
 mod files;
 mod growth;
 mod later_status;
@@ -55,6 +56,8 @@ const DATABASE_SEED: u64 = 5;
 enum Step {
     /// How long a node waits for its file at a boundary, against the baseline; the hook's memory
     Boundary,
+    /// How long a node waits for the hook's file and its encoding; the encoding against blob-id
+    Encoding,
     /// The time and memory of the main commands
     Commands,
     /// Creating a snapshot, against the baseline; format version 2 against version 1
@@ -132,6 +135,7 @@ impl Bench {
             eprintln!("{:>4} s  {step:?}", start.elapsed().as_secs());
             table.extend(match step {
                 Step::Boundary => self.boundary()?,
+                Step::Encoding => self.encoding()?,
                 Step::Commands => self.commands()?,
                 Step::Create => self.create()?,
                 Step::Verify => self.verify()?,

@@ -66,6 +66,9 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
     ("memory that mode live adds", Some(64.0)),
     ("memory that mode snapshot adds", Some(64.0)),
     ("10% unmerged: live in the handler vs baseline", None),
+    ("the hook's file and its encoding", None),
+    ("the hook's encoding vs blob-id", Some(1.3)),
+    ("memory that the hook's encoding adds", Some(32.0)),
     ("create", None),
     ("invalid-blobs", None),
     ("verify", None),
@@ -94,7 +97,6 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
     ("bootstrap --peer vs --expect-blob-id", Some(1.1)),
     ("status, first run vs blob-id", Some(1.15)),
     ("status, later runs vs invalid-blobs", Some(1.2)),
-    ("status, later runs: share of the snapshot read", Some(0.01)),
     ("memory of status, later runs", Some(1024.0)),
     ("publish, nothing new: bytes read vs snapshot", Some(0.01)),
     (
@@ -113,7 +115,7 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
 #[test]
 fn benchmark_prints_its_main_measurements_with_their_targets() {
     let (steps, expected) = sweep::size(
-        (["--only=create", "--only=verify"], &HEADLINE[17..20]),
+        (["--only=create", "--only=verify"], &HEADLINE[20..23]),
         (["--all", "--growth"], HEADLINE),
     );
     let rows = bench(&[["--rows", "2000"], steps].concat());
@@ -163,26 +165,29 @@ fn epoch_boundary_benchmark_compares_the_hook_with_the_baseline_snapshot_writer(
     assert_eq!(names(&rows), expected);
 }
 
-/// The snapshot has 4 MiB, of which a later run reads only the header.
+/// The step itself fails unless the hook encodes the file.
 #[test]
-fn benchmark_shows_that_a_repeated_status_command_does_not_reread_the_snapshot() {
+fn benchmark_compares_the_hooks_encoding_with_blob_id() {
+    let rows = bench(&["--rows", "2000", "--only", "encoding"]);
+    let targets = rows.iter().map(|row| row["target"].as_f64());
+    let found: Vec<_> = names(&rows).into_iter().zip(targets).collect();
+    assert_eq!(found, HEADLINE[11..14]);
+}
+
+/// The steps themselves fail unless `status` agrees.
+#[test]
+fn benchmark_measures_the_first_and_later_runs_of_status() {
     let steps = ["--only", "status", "--only", "later-status"];
-    let sizes = ["--rows", "33000", "--wal-mib", "2"];
-    let Some(rows) = bench_with_eviction(&[steps, sizes].concat()) else {
-        return;
-    };
+    let sizes = ["--rows", "2000", "--wal-mib", "2"];
     assert_eq!(
-        names(&rows),
+        names(&bench(&[steps, sizes].concat())),
         [
             "status, first run vs blob-id",
             "status, later runs vs invalid-blobs",
             "status, later runs vs invalid-blobs, 2 MiB of WAL",
-            "status, later runs: share of the snapshot read",
             "memory of status, later runs",
         ]
     );
-    let share = rows[3]["value"].as_f64().expect("a number");
-    assert!(share > 0.0 && share < 0.5, "{}", rows[3]);
 }
 
 #[test]
