@@ -10,6 +10,10 @@ use super::power_loss;
 /// The subcommands that write no file. Any other subcommand counts as writing.
 const READERS: [&str; 3] = ["check", "inspect", "blob-id"];
 
+/// The repair from a file, whose options the recovery page names only in its text.
+const RESTORE_WITH_PROOF: &str = "restore FILE --db DIR --expect-blob-id=ID --invalid-blobs LIST \
+    --expect-invalid-blobs DIGEST --replace-tables --keep-old";
+
 /// A subcommand with the names of its options.
 type Usage<'a> = (&'a str, BTreeSet<&'a str>);
 
@@ -51,6 +55,16 @@ fn printed_calls() -> Vec<String> {
     let code_blocks = page.split("```").skip(1).step_by(2);
     let mut calls: Vec<String> = code_blocks.flat_map(writing_calls).collect();
 
+    // Without peers, the page adds this option to the two procedures. The rehearsal has `--db`.
+    let option = "--answers /opt/walrus/answers";
+    assert!(page.contains(option));
+    let recoveries = calls.iter().filter(|call| {
+        let (subcommand, options) = usage(call);
+        subcommand == "bootstrap" && !options.contains("--db")
+    });
+    let with_answers: Vec<String> = recoveries.map(|call| format!("{call} {option}")).collect();
+    calls.extend(with_answers);
+
     for entry in fs::read_dir(root.join("ops")).unwrap() {
         let path = entry.unwrap().path();
         if path.extension() == Some("service".as_ref()) {
@@ -73,8 +87,9 @@ fn cases_of(call: &str) -> Vec<Command> {
 
 #[test]
 fn faults_reach_every_writing_command_of_the_recovery_page_and_the_units() {
-    let calls = printed_calls();
-    for subcommand in ["bootstrap", "restore", "publish", "prune", "status"] {
+    let mut calls = printed_calls();
+    calls.push(RESTORE_WITH_PROOF.to_owned());
+    for subcommand in ["bootstrap", "publish", "prune", "status"] {
         let is_found = calls.iter().any(|call| usage(call).0 == subcommand);
         assert!(is_found, "`{subcommand}` is not among {calls:?}");
     }
