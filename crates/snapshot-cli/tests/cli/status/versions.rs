@@ -63,7 +63,7 @@ fn status_only_warns_if_a_peer_has_the_rows_in_another_format_version() {
         let report = node.is("agrees", "--peer peer");
         assert_eq!(report["comparisons"][0]["equal"], true, "{report}");
         let warning = warning(&report, "another format version").expect("a warning");
-        for part in ["in epoch 29", SETTING] {
+        for part in ["in epoch 29", SETTING, "upgrade"] {
             assert!(warning.contains(part), "{part}: {warning}");
         }
     }
