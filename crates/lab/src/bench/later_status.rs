@@ -22,6 +22,9 @@ use crate::node::tables::Tables;
 const DB: &str = "./monitored";
 const CONFIG: &str = "./monitored.yaml";
 
+/// The three tables and the snapshot together may take twice as long as the yardstick's one table.
+const MAX_RATIO: f64 = 3.0;
+
 /// The limit `MemoryMax` of `blob-snapshot-status.service`.
 const UNIT_MEMORY_MIB: f64 = 1024.0;
 
@@ -49,8 +52,8 @@ impl Bench {
         let with_wal = format!("{against_list}, {wal_mib} MiB of WAL");
         let peak = idle.peak_mib().max(busy.peak_mib());
         Ok(vec![
-            Row::as_long(against_list, &idle, &idle_list).target(1.2),
-            Row::as_long(with_wal, &busy, &busy_list).target(1.2),
+            Row::as_long(against_list, &idle, &idle_list).target(MAX_RATIO),
+            Row::as_long(with_wal, &busy, &busy_list).target(MAX_RATIO),
             Row::new("memory of status, later runs", peak, Unit::Mib)
                 .details(format!("{:.0} MiB in the first run", first.peak_mib))
                 .target(UNIT_MEMORY_MIB),

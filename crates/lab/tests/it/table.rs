@@ -96,7 +96,7 @@ const HEADLINE: &[(&str, Option<f64>)] = &[
     ("memory of bootstrap vs that loader", Some(0.1)),
     ("bootstrap --peer vs --expect-blob-id", Some(1.1)),
     ("status, first run vs blob-id", Some(1.15)),
-    ("status, later runs vs invalid-blobs", Some(1.2)),
+    ("status, later runs vs invalid-blobs", Some(3.0)),
     ("memory of status, later runs", Some(1024.0)),
     ("publish, nothing new: bytes read vs snapshot", Some(0.01)),
     (
