@@ -82,16 +82,19 @@ pub(super) fn test(sh: &Shell) -> Result<()> {
 /// of the repository, in which the demo has filled `target/demo`.
 fn run_manual(sh: &Shell, checkout: &Path) -> Result<()> {
     let readme = sh.read_file("README.md")?;
-    let (_, rest) = readme
-        .split_once("## Compare checkpoints")
-        .context("the README has no section that compares checkpoints")?;
-    let section = rest.split("\n## ").next().unwrap_or(rest);
+    let mut sections = String::new();
+    for heading in ["## Compare checkpoints", "## Find the wrong row"] {
+        let (_, rest) = readme
+            .split_once(heading)
+            .with_context(|| format!("the README has no section `{heading}`"))?;
+        sections += rest.split("\n## ").next().unwrap_or(rest);
+    }
     let page = sh.read_file("docs/checkpoints.md")?;
 
     let programs = Profile::Dev.directory(sh)?;
     std::os::unix::fs::symlink(programs, checkout.join("target/debug"))?;
     let _here = sh.push_dir(checkout);
-    run_blocks(sh, "README.md", section)?;
+    run_blocks(sh, "README.md", &sections)?;
     run_blocks(sh, "docs/checkpoints.md", &page)
 }
 
