@@ -36,17 +36,13 @@ fn manual_shows_commands_only_on_pages_that_have_a_test() {
 fn commands_in_the_readme_work() {
     play("README.md", Layout::sample(), |page, layout| {
         let top = "Blob info snapshots for Walrus storage nodes";
-        page.skip(top, 0, "apt install", DIST);
-        page.skip(top, 1, "cargo xtask", "builds and runs this test");
-        for block in 0..6 {
-            page.leave_to_demo("Compare checkpoints", block);
+        page.skip(top, 0, "cargo xtask", "builds and runs this test");
+        page.skip("Install", 0, "apt install", DIST);
+        for (heading, blocks) in [("Compare checkpoints", 4), ("Find the wrong row", 2)] {
+            for block in 0..blocks {
+                page.leave_to_demo(heading, block);
+            }
         }
-        page.skip(
-            "Change the format",
-            0,
-            "regen-golden",
-            "is the step `golden`",
-        );
 
         let host = &Host::new(layout);
         host.become_like_mainnet();
@@ -62,7 +58,7 @@ fn commands_on_the_operations_page_of_the_manual_work() {
     play("docs/operations.md", Layout::sample(), |page, layout| {
         let host = &Host::new(layout);
         page.skip("Install", 0, "apt install", DIST);
-        host.succeeds("echo true > blob-snapshot-0.17.0-x86_64-linux");
+        host.succeeds("echo true > blob-snapshot-0.18.0-x86_64-linux");
         page.run(host, "Install", 1);
         host.succeeds("test -x /usr/local/bin/blob-snapshot");
 
@@ -130,8 +126,10 @@ fn commands_on_the_recovery_page_of_the_manual_work() {
         lost_metadata::play(page, &Host::with_ten_shards(layout));
         lost_database(page, &Host::with_ten_shards(layout));
         rehearsal(page, &Host::with_ten_shards(layout));
-        without_peers::repair(page, &Host::with_ten_shards(layout));
-        without_peers::lost_disk(page, &Host::new(layout));
+        for snapshot in without_peers::SNAPSHOTS {
+            without_peers::repair(page, &Host::with_ten_shards(layout), snapshot);
+            without_peers::lost_disk(page, &Host::with_ten_shards(layout), snapshot);
+        }
         #[cfg(target_os = "linux")]
         super::open_manifest::play(page, layout);
         let heading = "Save the writes of a running node";
