@@ -110,7 +110,7 @@ fn repair(hints: &mut Followed, host: &Host) {
     host.succeeds("mirror $V2; cp -r $ROOT/node-b node-c");
     let status = "blob-snapshot status --peer https://node-b.example.com --peer node-c";
     let refreshed = hints.follow(host, &host.exits(1, status), "sudo ", &[], 0);
-    assert!(refreshed.contains("was repaired"), "{refreshed}");
+    assert!(refreshed.contains("was restored"), "{refreshed}");
     host.succeeds("node_was stop start; has_rows_of $V2; has_events");
 }
 
