@@ -64,7 +64,8 @@ fn not_certified(chain: &ChainView) -> CliError {
     }
     CliError::new(FailureKind::Chain, message).advise(
         "wait until one is certified, or use other operators' stores as the only proof, with \
-         --peer; if no operator publishes, see docs/recovery.md, \"Recover without peers\"",
+         --peer; if no operator publishes, use `bootstrap --answers` (docs/recovery.md, \"Recover \
+         without peers\")",
     )
 }
 
