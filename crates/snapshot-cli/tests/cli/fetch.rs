@@ -307,11 +307,11 @@ fn fetch_explains_how_to_pass_a_password_if_the_proxy_requires_one() {
     // A publisher and a bucket behind the proxy.
     let snapshot = dir.path().join("snapshot_epoch_9.bin");
     fs::write(&snapshot, &made.bytes).expect("written");
-    for place in ["walrus+http://127.0.0.1:1", "s3://bucket/a"] {
+    for place in ["walrus+http://publisher.invalid", "s3://bucket/a"] {
         let mut command = blob_snapshot();
         command.env_remove("no_proxy").env_remove("NO_PROXY");
         command.env("http_proxy", strict.url());
-        command.env("AWS_ENDPOINT_URL", "http://127.0.0.1:1");
+        command.env("AWS_ENDPOINT_URL", "http://storage.invalid");
         command.env("AWS_SKIP_SIGNATURE", "true");
         command
             .args(["publish", "--n-shards", "100", "--to", place])

@@ -1,6 +1,6 @@
 //! Plain HTTP to this machine goes through no proxy, which could read its password.
 
-use super::{FETCH, SECRET, published, shell};
+use super::{FETCH, KEYS, SECRET, bucket, published, shell};
 use crate::scripted::{Scripted, answer, file, with_header};
 
 #[test]
@@ -19,6 +19,23 @@ fn proxy_gets_no_plain_http_request_for_this_machine() {
         let _ = std::fs::remove_file(dir.path().join("out.bin"));
         shell(&dir, &format!("http_proxy={} {line}", proxy.url())).exits(0);
     }
+    assert_eq!(proxy.heads(), [""; 0]);
+}
+
+#[test]
+fn proxy_gets_no_request_for_a_bucket_or_a_publisher_on_this_machine() {
+    let dir = published();
+    let proxy = Scripted::start(|_| answer(403, ""));
+    let run = |line: String| shell(&dir, &format!("http_proxy={} {line}", proxy.url()));
+
+    let endpoint = bucket(&dir, |_| None).url();
+    let fetch = "fetch -o out.bin --n-shards 10 --peer s3://bucket";
+    run(format!("{KEYS} AWS_ENDPOINT_URL={endpoint} {fetch}")).exits(0);
+
+    let publisher = Scripted::start(|_| answer(401, ""));
+    let publish = "publish 11.bin --n-shards 10 --to";
+    run(format!("{publish} walrus+{}", publisher.url())).exits(3);
+    assert!(!publisher.heads().is_empty());
     assert_eq!(proxy.heads(), [""; 0]);
 }
 
