@@ -214,6 +214,7 @@ fn stalled_mirror_gets_no_piece_that_another_mirror_waits_for() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the server simulates a pause")]
 fn paused_mirror_takes_over_from_a_slow_mirror_once_it_is_fast_again() {
     /// With the fast clock, this is long enough to count as slow, and too short for a timeout.
     const PAUSE: Duration = Duration::from_secs(2);
