@@ -61,3 +61,9 @@ pub fn scaled(duration: Duration) -> Duration {
         duration
     }
 }
+
+/// Simulates a slow server, which does nothing for this `duration` of the fast clock.
+pub fn pause(duration: Duration) {
+    #[expect(clippy::disallowed_methods, reason = "the slowness is simulated")]
+    thread::sleep(scaled(duration));
+}

@@ -1,10 +1,10 @@
 //! Tests each fault in each phase of a fetch, from one mirror alone and with a good one beside it.
 
 use std::cell::Cell;
+use std::fs;
 use std::num::NonZeroUsize;
 use std::sync::Once;
 use std::time::Duration;
-use std::{fs, thread};
 
 use snapshot_file::Progress;
 use snapshot_file::publish::Replace;
@@ -214,10 +214,9 @@ fn stalled_mirror_gets_no_piece_that_another_mirror_waits_for() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "the server simulates a pause")]
 fn paused_mirror_takes_over_from_a_slow_mirror_once_it_is_fast_again() {
-    /// With the fast clock, this is long enough to count as slow, and too short for a timeout.
-    const PAUSE: Duration = Duration::from_secs(2);
+    /// This is long enough to count as slow, and too short for a timeout.
+    const PAUSE: Duration = Duration::from_secs(10);
 
     if fast_clock::ran_in_child() {
         return;
@@ -233,7 +232,7 @@ fn paused_mirror_takes_over_from_a_slow_mirror_once_it_is_fast_again() {
     let pause = Once::new();
     let paused = Server::start(made().files.clone(), move |request| {
         if is_later_piece(request) {
-            pause.call_once(|| thread::sleep(PAUSE));
+            pause.call_once(|| fast_clock::pause(PAUSE));
         }
         Fault::Nothing
     });

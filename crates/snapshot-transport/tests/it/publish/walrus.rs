@@ -4,7 +4,6 @@ use std::cell::Cell;
 use std::io::{self, BufReader, Read as _};
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::sync::{Arc, Mutex};
-use std::thread;
 use std::time::Duration;
 
 use snapshot_file::{Progress, encode_blob};
@@ -32,8 +31,7 @@ const LATE: &str = "late";
 
 /// Simulates a publisher that works for more than five seconds of the fast clock.
 fn pause_until_late() {
-    #[expect(clippy::disallowed_methods, reason = "the slowness is simulated")]
-    thread::sleep(fast_clock::scaled(Duration::from_secs(6)));
+    fast_clock::pause(Duration::from_secs(6));
 }
 
 /// Starts a server that gives `answers`, one for each request, and then behaves like a publisher of

@@ -1,4 +1,4 @@
-//! Hashes a snapshot as `sha256sum` does on the node that wrote it, so that a printout can prove it.
+//! Hashes a snapshot as `sha256sum` does on its node, so that a printout can prove it.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
