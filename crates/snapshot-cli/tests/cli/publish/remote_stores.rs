@@ -371,8 +371,8 @@ fn s3_virtual_hosted_style_puts_the_bucket_into_the_host_name() {
         ("AWS_CONFIG_FILE=config", "s3.test", "my-bucket.s3.test"),
         (variable, "s3.test", "my-bucket.s3.test"),
         (variable, "my-bucket.s3.test", "my-bucket.s3.test"),
-        (variable, "127.0.0.1:9", "127.0.0.1:9/my-bucket"),
-        (variable, "127.0.0.1:9/my-bucket", "127.0.0.1:9/my-bucket"),
+        (variable, "192.0.2.1:9", "192.0.2.1:9/my-bucket"),
+        (variable, "192.0.2.1:9/my-bucket", "192.0.2.1:9/my-bucket"),
         ("", "s3.test", "s3.test/my-bucket"),
     ] {
         for name in ["AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3"] {
