@@ -79,7 +79,7 @@ fn bucket_is_a_proof_if_its_own_endpoint_is_on_this_machine_or_uses_https() {
 
     for settings in [
         format!("AWS_ENDPOINT_URL={local}"),
-        // These plain endpoints are those of other services.
+        // The S3 client does not use `far.test` for objects, so plain HTTP is allowed there.
         format!("AWS_ENDPOINT_URL=http://far.test AWS_ENDPOINT_URL_S3={local}"),
         format!("AWS_ENDPOINT_URL={local} AWS_METADATA_ENDPOINT=http://far.test"),
         format!("AWS_ENDPOINT_URL={local} AZURE_ENDPOINT=http://far.test"),
