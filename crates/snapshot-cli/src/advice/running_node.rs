@@ -12,10 +12,11 @@ use snapshot_file::os;
 /// Whether a process has the database in `db` open for writing. If this user may not see the open
 /// files of the lock's holder, that process counts as a node.
 pub(crate) fn may_be_running(db: &Path) -> bool {
-    if os::database_writer(db).is_some() {
-        return true;
-    }
+    os::database_writer(db).is_some() || has_hidden_holder(db)
+}
 
+/// Whether a process holds the lock of `db`, and this user may not see its open files.
+pub(crate) fn has_hidden_holder(db: &Path) -> bool {
     let Ok(LockState::Held { pid }) = lock::holder(db) else {
         return false;
     };

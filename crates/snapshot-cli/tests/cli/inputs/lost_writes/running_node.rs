@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
 
 use snapshot_store::Db;
 
@@ -349,4 +350,30 @@ fn commands_do_not_stop_a_node_that_may_have_the_only_copy_of_a_file() {
         fs::rename(host.path("wrong.bin"), host.path(SNAPSHOT)).expect("moved");
         assert_no_advice_to_stop(&host, STATUS);
     }
+}
+
+#[test]
+fn publish_advises_the_same_procedure_while_the_node_opens_and_closes_another_manifest() {
+    let host = stopped_node();
+    let _node = start_and_write(&host);
+    fs::rename(manifest(&host), host.path("saved")).expect("moved");
+
+    // This process now counts as the database's writer only while it has the other manifest open.
+    let other_manifest = host.path("MANIFEST-000001");
+    thread::scope(|scope| {
+        let commands = scope.spawn(|| {
+            for _ in 0..20 {
+                let text = printed(&host.run(PUBLISH));
+                assert!(text.contains(ASK_FOR_HELP), "{text}");
+                assert!(!text.contains(SAVE_MANIFEST), "{text}");
+            }
+        });
+        while !commands.is_finished() {
+            let file = fs::File::create(&other_manifest).expect("created");
+            // These two calls take similar times, so the file is open about half of the time.
+            names(&host.path("db"));
+            drop(file);
+            names(&host.path("db"));
+        }
+    });
 }
