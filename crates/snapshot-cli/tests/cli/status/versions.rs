@@ -86,6 +86,21 @@ fn status_forgets_another_format_version_when_the_node_has_a_newer_snapshot() {
 }
 
 #[test]
+fn status_stops_warning_of_a_peers_format_version_when_the_node_has_a_newer_snapshot() {
+    let node = node();
+    node.has(29, "v1.bin");
+    node.publish("v2.bin", "peer");
+    let options = format!("--peer peer {ONLY_SNAPSHOTS}");
+    let report = node.is("agrees", &options);
+    assert!(warning(&report, "in epoch 29").is_some(), "{report}");
+
+    node.has(31, "right.bin");
+    let report = node.is("unchecked", &options);
+    assert_eq!(report["comparisons"][0]["equal"], true, "{report}");
+    assert_eq!(warning(&report, "another format version"), None);
+}
+
+#[test]
 #[cfg(feature = "database")]
 fn status_asks_for_no_list_of_invalid_blobs_next_to_a_repair_from_version_2() {
     const MISSING_LIST: &str = "restored without a complete list";
