@@ -134,14 +134,13 @@ fn bootstrap_reports_that_a_running_node_missed_old_events() {
 }
 
 #[test]
-fn status_accepts_a_database_without_a_storage_pool_table_unless_its_snapshot_has_pools() {
+fn status_reports_a_dropped_storage_pool_table_even_if_the_snapshot_has_no_pools() {
     let host = Host::new(2);
     host.unpack("healthy", "db");
     host.copy_snapshot_to(SNAPSHOT);
     let pools = ColumnFamily::StoragePoolInfo.name();
     host.open("db").drop_cf(pools).expect("dropped");
-    host.run(STATUS)
-        .refused(3, &["storage_pool_info lacks the row"]);
+    host.run(STATUS).refused(3, &[pools, "tables were dropped"]);
 
     // Opening creates the table again, so the checkpoint has no pools.
     host.take_checkpoint(CHECKPOINT);
@@ -152,7 +151,8 @@ fn status_accepts_a_database_without_a_storage_pool_table_unless_its_snapshot_ha
     fs::rename(host.path("own.bin"), host.path(SNAPSHOT)).expect("moved");
     let digests = host.run(&format!("digest {SNAPSHOT}")).exits(0);
     fs::write(host.path("reference"), digests.stdout).expect("written");
-    host.open("db").drop_cf(pools).expect("dropped");
-
     assert_eq!(host.run(STATUS).exits(0).stderr, NOT_RUNNING);
+
+    host.open("db").drop_cf(pools).expect("dropped");
+    host.run(STATUS).refused(3, &[pools, "tables were dropped"]);
 }
