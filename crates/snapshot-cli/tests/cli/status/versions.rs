@@ -35,7 +35,8 @@ fn warning<'a>(report: &'a Value, words: &str) -> Option<&'a str> {
 #[test]
 fn status_differs_without_a_repair_if_the_chain_has_certified_another_format_version() {
     let upgrade = format!("upgrade it if it is older than Walrus v1.62, set {SETTING} to 29 in");
-    for (own, certified, advice) in [(1, 2, upgrade), (2, 1, format!("remove {SETTING} from"))] {
+    let remove = format!("remove {SETTING}, and its section if that is then empty, from");
+    for (own, certified, advice) in [(1, 2, upgrade), (2, 1, remove)] {
         let node = node();
         node.has(29, &format!("v{own}.bin"));
         let (_servers, chain) = node.serve(node.chain(29, &[(29, &format!("v{certified}.bin"))]));
