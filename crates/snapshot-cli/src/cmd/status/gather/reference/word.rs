@@ -9,9 +9,15 @@ use crate::input::parse_pasted_blob_id;
 
 /// The characters other than white space that separate words.
 const PUNCTUATION: &str = ",;:|\"'=()[]{}<>`";
-/// If the name of a log's field ends with one of these, the field has an ID from the chain, which
-/// only looks like a snapshot's digest or blob ID.
-const OTHER_IDS: [&str; 4] = ["object_id", "event", "tx_digest", "TransactionDigest"];
+/// If the name of a field in a log or in JSON ends with one of these, the field has an ID or a hash
+/// that only looks like a snapshot's digest or blob ID.
+const OTHER_IDS: [&str; 5] = [
+    "object_id",
+    "event",
+    "tx_digest",
+    "TransactionDigest",
+    "root_hash",
+];
 /// The years 2020 to 2049, in microseconds since 1970. Such a timestamp has 16 digits, like a file
 /// digest.
 const TIMESTAMPS: Range<u64> = 1_577_836_800_000_000..2_524_608_000_000_000;
