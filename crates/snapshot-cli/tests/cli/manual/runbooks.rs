@@ -119,6 +119,38 @@ fn commands_on_the_divergence_page_of_the_manual_work() {
 }
 
 #[test]
+fn commands_on_the_peers_page_of_the_manual_work() {
+    const HEADING: &str = "Overrule the votes";
+
+    play("docs/peers.md", Layout::sample(), |page, layout| {
+        let host = &Host::with_ten_shards(layout);
+        host.become_like_mainnet();
+        host.succeeds("rm $ROOT/list");
+        without_peers::save_answers(&mut Page::read("docs/recovery.md"), host, "$V1");
+        host.vote_for_version_2();
+        let restore = page.script(HEADING, 2);
+
+        for (block, proof) in [(0, ""), (1, "--answers answers")] {
+            host.succeeds("rm -rf snapshot.* $(realpath db).old db/db.old");
+            host.miss_an_event();
+            let repair =
+                "blob-snapshot bootstrap --config config/walrus-node.yaml --replace-tables";
+            let refusal = host.exits(1, &format!("{repair} {proof}"));
+            assert!(refusal.contains(HEADING), "{refusal}");
+
+            if !proof.is_empty() {
+                host.succeeds("cp $V1 snapshot.bin; cp mail/1 FIRST; cp mail/2 SECOND");
+            }
+            let printed = page.run(host, HEADING, block);
+            let digest = crate::support::counted_digest();
+            assert!(printed.contains(&digest), "{printed}");
+            host.succeeds(&restore.replace("DIGEST", &digest));
+            host.succeeds("has_rows_of $V2; cp $V1 db/blob_info_snapshots/snapshot_epoch_11.bin");
+        }
+    });
+}
+
+#[test]
 fn commands_on_the_recovery_page_of_the_manual_work() {
     play("docs/recovery.md", Layout::all(), |page, layout| {
         wrong_tables_and_back(page, &Host::with_ten_shards(layout));

@@ -1,0 +1,276 @@
+//! The chain's votes and the default reference file are evidence against a snapshot, both for
+//! `status` and for `bootstrap`.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+
+use serde_json::{Value, json};
+
+use super::{Node, WRONG};
+use crate::support::Outcome;
+use crate::support::stand_in::StandIn;
+
+const REFERENCE: &str = "blob-snapshot-reference";
+const OUTVOTED: &str = "have voted on chain for another snapshot";
+
+const RIGHT_PEERS: &str = "--peer right-1 --peer right-2";
+const WRONG_PEERS: &str = "--peer wrong-1 --peer wrong-2";
+
+/// A node with the right snapshot, two right and two wrong peers, and a chain of 10 shards in epoch
+/// 11 that has certified nothing.
+struct Network {
+    node: Node,
+    servers: StandIn,
+    /// The options that select the chain.
+    chain: String,
+}
+
+impl Network {
+    fn new() -> Self {
+        let node = Node::new();
+        for number in [1, 2] {
+            node.publish("11.bin", &format!("right-{number}"));
+            node.publish("wrong.bin", &format!("wrong-{number}"));
+        }
+        let (servers, chain) = node.serve(node.chain(11, &[]));
+        Self {
+            node,
+            servers,
+            chain,
+        }
+    }
+
+    /// Lets this many shards vote for each file, in `epoch`.
+    fn vote(&self, epoch: u32, votes: &[(&str, u16)]) {
+        let weight = |(file, shards): &(&str, u16)| json!([self.node.blob_id(file, 10), shards]);
+        let weights: Vec<_> = votes.iter().map(weight).collect();
+        let mut chain = self.node.chain(11, &[]);
+        chain["tally"] = json!({ "epoch": epoch, "weights": weights });
+        self.servers.describe(chain);
+    }
+
+    /// Writes a line with the SHA-256 of each of `files` into the default reference.
+    fn paste_hashes(&self, files: &[&str]) {
+        let line = |file: &&str| format!("11 {}\n", self.node.sha256(file));
+        let lines: String = files.iter().map(line).collect();
+        self.node.write(REFERENCE, lines);
+    }
+
+    #[track_caller]
+    fn is(&self, status: &str, peers: &str) -> Value {
+        self.node.is(status, &format!("{} {peers}", self.chain))
+    }
+
+    /// Creates the database `new`, and deletes it again.
+    fn bootstrap(&self, options: &str) -> Outcome {
+        let line = format!("bootstrap --config node.yaml --db new {}", self.chain);
+        let outcome = self.node.run(&format!("{line} {options}"));
+
+        let new = self.node.dir().join("new");
+        let is_installed = outcome.code == Some(0) && !options.contains("--dry-run");
+        assert_eq!(new.join("CURRENT").exists(), is_installed, "{outcome:?}");
+        if is_installed {
+            fs::remove_dir_all(new).expect("removed");
+        }
+        outcome
+    }
+
+    /// Publishes `file` in the sealed framing, to a store that is named `peer`.
+    fn publish_sealed(&self, file: &str, peer: &str) {
+        let sealed = format!("{peer}-file.bin");
+        self.node
+            .run(&format!("convert {file} -o {sealed}"))
+            .exits(0);
+        self.node.publish(&sealed, peer);
+    }
+}
+
+#[track_caller]
+fn assert_no_repair(report: &Value, cause: &str) {
+    assert_eq!(report["repair"], json!([]), "{report}");
+    assert!(report["advice"].to_string().contains(cause), "{report}");
+}
+
+fn count_warnings_about_lines(outcome: &Outcome) -> usize {
+    outcome.stderr.matches("than the one to install").count()
+}
+
+#[test]
+fn outvoted_node_does_not_agree_although_its_peers_share_its_rows() {
+    let network = Network::new();
+    network.node.has(11, "wrong.bin");
+    network.is("agrees", WRONG_PEERS);
+
+    network.vote(11, &[("11.bin", 6)]);
+    network.is("pending", WRONG_PEERS);
+
+    // No blob ID can reach a quorum any more.
+    network.vote(11, &[("11.bin", 5), ("wrong.bin", 4)]);
+    let report = network.is("unchecked", WRONG_PEERS);
+    let problems = report["problems"].to_string();
+    assert!(problems.contains(OUTVOTED), "{report}");
+}
+
+#[test]
+fn outvoted_snapshot_gets_no_printed_repair_and_is_not_installed() {
+    let network = Network::new();
+    network.vote(11, &[("11.bin", 6)]);
+
+    let report = network.is("differs", WRONG_PEERS);
+    assert_no_repair(&report, OUTVOTED);
+    let warnings = report["warnings"].to_string();
+    let not_recoverable = format!("recovered from the peers, because more shards (6) {OUTVOTED}");
+    assert!(warnings.contains(&not_recoverable), "{report}");
+
+    network.publish_sealed("wrong.bin", "sealed");
+    let dry_run = format!("{WRONG_PEERS} --dry-run");
+    for options in [WRONG_PEERS, &dry_run, "--peer sealed"] {
+        let words = [OUTVOTED, "Overrule the votes"];
+        network.bootstrap(options).refused(1, &words);
+    }
+    network.bootstrap(RIGHT_PEERS).exits(0);
+}
+
+#[test]
+fn outvoted_peers_do_not_get_their_older_epoch_installed_instead() {
+    let network = Network::new();
+    let node = &network.node;
+    let mut older = fs::read(node.dir().join("wrong.bin")).expect("read");
+    // The epoch is the first field of the header.
+    older[9] = 10;
+    node.write("wrong-10.bin", older);
+    for peer in ["older-1", "older-2"] {
+        node.publish("wrong-10.bin", peer);
+        node.run(&format!("publish wrong.bin --to {peer}")).exits(0);
+    }
+    let peers = "--peer older-1 --peer older-2";
+
+    // The node is right, but has not written its snapshot of epoch 11 yet.
+    node.has(10, "10.bin");
+    assert_ne!(network.is("differs", peers)["repair"], json!([]));
+    network.vote(11, &[("11.bin", 6)]);
+    assert_no_repair(&network.is("differs", peers), OUTVOTED);
+    network.bootstrap(peers).refused(1, &[OUTVOTED]);
+}
+
+#[test]
+fn votes_that_leave_a_quorum_or_the_lead_prevent_neither_agreement_nor_a_repair() {
+    let network = Network::new();
+    let harmless: [(u32, &[(&str, u16)]); 4] = [
+        (11, &[("wrong.bin", 3)]),
+        (11, &[("wrong.bin", 5), ("11.bin", 5)]),
+        (11, &[("wrong.bin", 4), ("11.bin", 6)]),
+        (10, &[("wrong.bin", 6)]),
+    ];
+    for (epoch, votes) in harmless {
+        network.vote(epoch, votes);
+        network.node.has(11, "11.bin");
+        network.is("agrees", RIGHT_PEERS);
+
+        network.node.has(11, "wrong.bin");
+        let report = network.is("differs", RIGHT_PEERS);
+        assert_ne!(report["repair"], json!([]), "{votes:?}: {report}");
+        network.bootstrap(RIGHT_PEERS).exits(0);
+    }
+
+    // A sealed file has no votes itself, although its rows have them.
+    network.vote(11, &[("11.bin", 6)]);
+    network.publish_sealed("11.bin", "sealed");
+    network.bootstrap("--peer sealed").exits(0);
+}
+
+#[test]
+fn reference_prevents_a_repair_if_at_least_two_lines_and_most_lines_contradict_it() {
+    let network = Network::new();
+    network.paste_hashes(&["11.bin", "wrong.bin", "11.bin"]);
+    let cause = "2 of the reference's 3 lines for epoch 11 have another snapshot";
+
+    assert_no_repair(&network.is("differs", WRONG_PEERS), cause);
+    let dry_run = network.bootstrap(&format!("{WRONG_PEERS} --dry-run"));
+    let text = dry_run.exits(0).text();
+    assert!(
+        text.contains("compares the download with the reference"),
+        "{text}"
+    );
+    let words = [cause, "line 1", "put # and a space"];
+    network.bootstrap(WRONG_PEERS).refused(1, &words);
+
+    let commented = format!("# {}", network.node.read(REFERENCE));
+    network.node.write(REFERENCE, commented);
+    network.bootstrap(WRONG_PEERS).exits(0);
+}
+
+#[test]
+fn reference_with_blob_ids_prevents_even_the_dry_run() {
+    let network = Network::new();
+    let line = format!("11 {}\n", network.node.blob_id("11.bin", 10));
+    network.node.write(REFERENCE, line.repeat(2));
+
+    network
+        .bootstrap(&format!("{WRONG_PEERS} --dry-run"))
+        .refused(1, &["2 of the reference's 2 lines"]);
+}
+
+#[test]
+fn reference_only_warns_of_one_contradicting_line_or_a_tie() {
+    let network = Network::new();
+    network.node.has(11, "wrong.bin");
+    let tie = ["wrong.bin", "wrong.bin", "11.bin", "11.bin"];
+    for (files, expected) in [(&["wrong.bin"][..], 1), (&tie, 2)] {
+        network.paste_hashes(files);
+        let options = format!("{} {RIGHT_PEERS}", network.chain);
+        let status = network.node.status(&options).exits(1);
+        assert!(status.text().contains("--replace-tables"), "{status:?}");
+        assert_eq!(count_warnings_about_lines(&status), expected, "{status:?}");
+
+        let repair = network.bootstrap(RIGHT_PEERS).exits(0);
+        assert_eq!(count_warnings_about_lines(&repair), expected, "{repair:?}");
+    }
+
+    let two_values = format!("11 {WRONG} {}", network.node.blob_id("wrong.bin", 10));
+    network.node.write(REFERENCE, two_values);
+    let repair = network.bootstrap(RIGHT_PEERS).exits(0);
+    assert_eq!(count_warnings_about_lines(&repair), 1, "{repair:?}");
+}
+
+#[test]
+fn reference_matches_a_download_by_every_kind_of_value_in_both_framings() {
+    let network = Network::new();
+    let node = &network.node;
+    network.publish_sealed("11.bin", "other-framing");
+    let file_digest = |file| node.run(&format!("digest --files {file}")).text()[..16].to_owned();
+    let values = [
+        node.sha256("11.bin"),
+        node.blob_id("11.bin", 10),
+        node.content("11.bin"),
+        file_digest("11.bin"),
+        file_digest("other-framing-file.bin"),
+    ];
+    let lines = values.map(|value| format!("11 {value}\n"));
+    node.write(REFERENCE, lines.concat());
+
+    for peers in [RIGHT_PEERS, "--peer other-framing"] {
+        let repair = network.bootstrap(peers).exits(0);
+        assert_eq!(count_warnings_about_lines(&repair), 0, "{repair:?}");
+    }
+}
+
+#[test]
+fn reference_is_no_evidence_if_everyone_can_write_it_or_the_epoch_is_certified() {
+    let network = Network::new();
+    network.paste_hashes(&["wrong.bin", "wrong.bin"]);
+    let set_mode = |mode| {
+        let path = network.node.dir().join(REFERENCE);
+        fs::set_permissions(path, Permissions::from_mode(mode)).expect("changed");
+    };
+
+    set_mode(0o666);
+    let stderr = network.bootstrap(RIGHT_PEERS).exits(0).stderr;
+    assert!(stderr.contains("cannot use the reference"), "{stderr}");
+
+    set_mode(0o644);
+    network.bootstrap(RIGHT_PEERS).exits(1);
+    let certified = network.node.chain(11, &[(11, "11.bin")]);
+    network.servers.describe(certified);
+    network.bootstrap(RIGHT_PEERS).exits(0);
+}
