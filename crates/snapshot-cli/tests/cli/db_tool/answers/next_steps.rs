@@ -1,0 +1,36 @@
+//! A restore that lacks the marks offers the answers as a way to add them.
+
+use serde_json::json;
+
+use super::{FILE, host, shell};
+use crate::support::stand_in::StandIn;
+
+#[test]
+fn answers_are_offered_after_a_download_without_marks_and_add_them() {
+    let host = host(1);
+    host.run(&format!("publish {FILE} --to store")).exits(0);
+    let printed = host.run(&format!("blob-id {FILE}")).exits(0).text();
+    let blob_id = &printed[..43];
+    let certified = json!([{ "epoch": 6, "blob_id": blob_id, "end_epoch": 59 }]);
+    let chain = json!({ "epoch": 6, "shards": [10], "certified": certified });
+    let servers = StandIn::start(&host.path(""), chain);
+
+    for proof in [
+        format!("--certified --network testnet --sui-rpc {}", servers.url),
+        format!("--expect-blob-id={blob_id}"),
+    ] {
+        let restore = format!("bootstrap --db new --from store --min-epoch 6 {proof}");
+        let text = host.run(&restore).exits(0).text();
+        let (_, steps) = text.split_once("next: ").expect("the next steps");
+        let mut commands = steps.split('`');
+        let command = commands.find(|command| command.ends_with("--answers ANSWERS"));
+        let (_, arguments) = command
+            .expect(steps)
+            .split_once("blob-snapshot ")
+            .expect(steps);
+
+        host.run(&arguments.replace("ANSWERS", "in")).exits(0);
+        host.run("digest db new --format-version 2").exits(0);
+        shell(&host, "rm -r new");
+    }
+}
