@@ -148,7 +148,7 @@ fn verify_with_the_certified_option_accepts_only_snapshots_certified_on_chain() 
         .refused(1, &["no snapshot of epoch 11"]);
     network
         .run("verify good.bin")
-        .refused(2, &["no effect without --certified"]);
+        .refused(2, &["no effect without --certified: remove them"]);
 }
 
 #[test]
