@@ -26,7 +26,7 @@ mod lost_writes;
 #[cfg(feature = "database")]
 mod near_digests;
 #[cfg(feature = "database")]
-mod node_state;
+pub(crate) mod node_state;
 #[cfg(feature = "database")]
 mod pasted;
 #[cfg(feature = "database")]
