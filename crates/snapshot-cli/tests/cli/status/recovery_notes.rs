@@ -162,7 +162,7 @@ fn recovery_notes_name_leftovers_only_after_the_node_has_recovered_and_agrees() 
     // A node writes snapshots while it still fetches slivers.
     advance(&running, NodeStatus::RecoveryInProgress(Epoch(12)));
     node.pass_boundary();
-    assert!(!names_leftovers(node.notes("agrees")));
+    assert!(!names_leftovers(node.notes("pending")));
 
     // A later release of the node may have further stages.
     let statuses = running

@@ -129,3 +129,50 @@ fn unconfirmed_marks_get_a_warning_that_fits_an_active_node_whose_leftovers_are_
     assert!(!active.contains("become Active"), "{active}");
     assert!(active.contains("db/broken-1700000000"), "{active}");
 }
+
+fn store_status(host: &Host, status: NodeStatus) {
+    host.put("db", NODE_STATUS_FAMILY, NODE_STATUS_KEY, &status.encode());
+}
+
+/// A node that was restored with all marks, and has since written its snapshot again.
+fn node_restored_with_all_marks(version: u32) -> Host {
+    let host = Host::new(version);
+    host.run("bootstrap --config node.yaml --peer peer")
+        .exits(0);
+    host.copy_snapshot_to(SNAPSHOT);
+    fs::copy(real_fixture("snapshot.bin"), host.path("v1.bin")).expect("copied");
+    host
+}
+
+#[test]
+fn recovering_node_is_pending_after_a_restore_until_it_is_active_or_its_marks_are_confirmed() {
+    const REFERENCE: &str = "--reference reference";
+    let recovering = NodeStatus::RecoveryInProgress(Epoch(6));
+
+    let host = node_restored_with_all_marks(1);
+    for stage in [NodeStatus::RecoverMetadata, recovering] {
+        store_status(&host, stage);
+        status(&host, REFERENCE, "pending");
+    }
+    store_status(&host, NodeStatus::Active);
+    status(&host, REFERENCE, "agrees");
+
+    // A peer without a list confirms only the rows.
+    store_status(&host, recovering);
+    host.run("publish v1.bin --to store").exits(0);
+    status(&host, "--peer store", "pending");
+    status(&host, "--peer peer", "agrees");
+
+    let host = node_restored_with_all_marks(2);
+    store_status(&host, recovering);
+    status(&host, REFERENCE, "agrees");
+}
+
+#[test]
+fn recovering_node_agrees_if_it_was_never_restored() {
+    let host = Host::new(1);
+    host.unpack("healthy", "db");
+    host.copy_snapshot_to(SNAPSHOT);
+    store_status(&host, NodeStatus::RecoveryInProgress(Epoch(6)));
+    status(&host, "--reference reference", "agrees");
+}
