@@ -58,7 +58,7 @@ fn commands_on_the_operations_page_of_the_manual_work() {
     play("docs/operations.md", Layout::sample(), |page, layout| {
         let host = &Host::new(layout);
         page.skip("Install", 0, "apt install", DIST);
-        host.succeeds("echo true > blob-snapshot-0.18.0-x86_64-linux");
+        host.succeeds("echo true > blob-snapshot-0.19.0-x86_64-linux");
         page.run(host, "Install", 1);
         host.succeeds("test -x /usr/local/bin/blob-snapshot");
 
