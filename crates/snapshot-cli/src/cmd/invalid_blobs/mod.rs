@@ -22,10 +22,10 @@ pub(crate) const HELP: &str = with_exit_codes!(
      running. Every healthy node that has reached the epoch writes the same file: compare the \
      files with `digest`.\n",
     "\n",
-    "Other operators do not need this program. In place of a database, pass the texts that \
-     `walrus-node db-tool` has printed on two of their nodes, and the snapshot of those nodes \
-     (docs/recovery.md, \"Recover without peers\"). One text gives only a partial list. If the \
-     texts have different marks, or do not fit the snapshot, the exit code is 1.\n",
+    "Other operators do not need this program. In place of a database, pass the outputs of \
+     `walrus-node db-tool` on two of their nodes, and the snapshot of those nodes \
+     (docs/recovery.md, \"Recover without peers\"). One output gives only a partial list. If the \
+     outputs have different marks, or do not fit the snapshot, the exit code is 1.\n",
     "\n",
     "Examples:\n",
     "  blob-snapshot invalid-blobs /opt/walrus/db --epoch 11 \\\n",
