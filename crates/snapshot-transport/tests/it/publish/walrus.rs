@@ -161,6 +161,19 @@ fn upload_to_a_walrus_publisher_ends_after_two_late_failures_of_its_proxy() {
 }
 
 #[test]
+fn upload_to_a_walrus_publisher_takes_any_late_server_error_as_in_doubt() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
+    // A late 429 is not in doubt: the publisher has said that it did not take the blob.
+    let (publisher, asked) = publisher(100, &[(520, LATE), (429, LATE), (599, LATE)]);
+    let error = send(&publisher, 1000).expect_err("in doubt").to_string();
+    assert!(error.contains("may have paid for two uploads"), "{error}");
+    assert_eq!(asked.lock().expect("no panic").len(), 3);
+}
+
+#[test]
 fn upload_to_a_walrus_publisher_is_retried_while_its_proxy_fails_at_once() {
     let (publisher, _) = publisher(100, &[(502, ""), (502, ""), (503, ""), (503, "")]);
     assert!(send(&publisher, 1000).expect("stored").is_new);
