@@ -1,4 +1,4 @@
-//! A bucket's endpoint that can be forged, or that has the bucket's name in its host.
+//! A bucket's endpoint that can be forged, or that has the bucket's name in its host or path.
 //!
 //! The servers here are proxies, which see the complete URL, so no name is resolved.
 
@@ -118,6 +118,43 @@ fn publish_works_if_the_host_of_the_endpoint_only_happens_to_start_with_the_buck
             proxy.url()
         );
         shell(&dir, &line).exits(0);
+    }
+}
+
+#[test]
+fn publish_fails_if_the_server_takes_the_bucket_from_the_path_of_the_endpoint() {
+    let dir = published();
+    for (setting, endpoint) in [
+        ("", "s3.test/bucket"),
+        ("", "s3.test/other-bucket"),
+        (
+            "AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true",
+            "bucket.s3.test/bucket",
+        ),
+    ] {
+        let proxy = Scripted::start(|_| s3_error(404, "NoSuchKey"));
+        let line = format!(
+            "http_proxy={} {KEYS} {setting} AWS_ENDPOINT_URL=http://{endpoint} publish 11.bin \
+             --to s3://bucket/prefix",
+            proxy.url()
+        );
+        shell(&dir, &line).refused(3, &["s3://bucket", "remove that name from the endpoint"]);
+        assert_eq!(proxy.heads().len(), 1);
+    }
+}
+
+#[test]
+fn publish_works_if_the_path_of_the_endpoint_belongs_to_a_gateway() {
+    let dir = published();
+    for listing_error in [None, Some((403, "AccessDenied")), Some((503, "SlowDown"))] {
+        let proxy = bucket_at(&dir, "s3.test/gateway", listing_error);
+        let line = format!(
+            "http_proxy={} {KEYS} AWS_ENDPOINT_URL=http://s3.test/gateway publish 11.bin --to \
+             s3://bucket",
+            proxy.url()
+        );
+        shell(&dir, &line).exits(0);
+        assert_eq!(proxy.heads().concat().matches("list-type").count(), 1);
     }
 }
 
