@@ -72,3 +72,15 @@ fn proxy_is_not_bypassed_if_another_machine_redirects_to_this_one() {
     shell(&dir, &line).refused(3, &["403"]);
     assert_eq!(local.heads(), [""; 0]);
 }
+
+#[test]
+fn proxy_of_a_provider_gets_no_plain_http_request_for_this_machine() {
+    let dir = published();
+    let proxy = Scripted::start(|_| answer(403, ""));
+    let endpoint = bucket(&dir, |_| None).url();
+
+    let variables = format!("AWS_PROXY_URL={} AWS_ENDPOINT_URL={endpoint}", proxy.url());
+    let fetch = "fetch -o out.bin --n-shards 10 --peer s3://bucket";
+    shell(&dir, &format!("{KEYS} {variables} {fetch}")).exits(0);
+    assert_eq!(proxy.heads(), [""; 0]);
+}
