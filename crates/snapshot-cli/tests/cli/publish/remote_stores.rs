@@ -3,6 +3,7 @@
 
 mod endpoints;
 mod loopback;
+mod proxies;
 
 use std::fs;
 use std::path::Path;

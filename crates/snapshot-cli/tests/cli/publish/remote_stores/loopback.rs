@@ -69,7 +69,7 @@ fn proxy_is_not_bypassed_if_another_machine_redirects_to_this_one() {
     });
 
     let line = format!("http_proxy={} {FETCH} http://far.test", proxy.url());
-    shell(&dir, &line).refused(3, &["403"]);
+    shell(&dir, &line).refused(3, &["403", "through the proxy"]);
     assert_eq!(local.heads(), [""; 0]);
 }
 
