@@ -5,7 +5,7 @@
 use std::fs;
 
 use super::{FETCH, KEYS, answer_as_bucket, bucket, published, shell};
-use crate::scripted::{Answer, Scripted, answer};
+use crate::scripted::{Answer, Scripted, answer, listen};
 use crate::support::TempDir;
 
 const FETCH_FROM_PEER: &str = "fetch -o out.bin --n-shards 10 --dry-run --peer";
@@ -64,6 +64,66 @@ fn bucket_is_no_proof_if_its_endpoint_is_plain_http_on_another_machine() {
     // A mirror proves nothing, so it may use plain HTTP.
     let line = format!("{common} AWS_ENDPOINT_URL=http://far.test {FETCH} s3://bucket");
     shell(&dir, &line).exits(0);
+}
+
+/// Asserts that `peer` is refused with these `settings`, before any request.
+#[track_caller]
+fn assert_no_proof(dir: &TempDir, settings: &str, peer: &str) {
+    let proxy = Scripted::start(|_| answer(403, ""));
+    let line = format!(
+        "all_proxy={} {settings} {FETCH_FROM_PEER} {peer}",
+        proxy.url()
+    );
+    shell(dir, &line).refused(2, &["cannot be a proof"]);
+    assert_eq!(proxy.heads(), [""; 0]);
+}
+
+#[test]
+fn bucket_is_no_proof_if_its_certificate_is_not_checked() {
+    let dir = published();
+    let s3 =
+        format!("{KEYS} AWS_ALLOW_INVALID_CERTIFICATES=true AWS_ENDPOINT_URL=https://far.test");
+    assert_no_proof(&dir, &s3, "s3://bucket");
+    let azure = "AZURE_STORAGE_ACCOUNT=a AZURE_SKIP_SIGNATURE=true \
+        AZURE_ALLOW_INVALID_CERTIFICATES=1 AZURE_STORAGE_ENDPOINT=https://far.test";
+    assert_no_proof(&dir, azure, "az://bucket");
+}
+
+#[test]
+fn bucket_on_this_machine_needs_a_checked_certificate_only_behind_a_proxy() {
+    let dir = published();
+    // This server does not speak TLS, so an accepted peer fails with exit code 3.
+    let host = listen(drop);
+    let settings =
+        format!("{KEYS} AWS_ALLOW_INVALID_CERTIFICATES=true AWS_ENDPOINT_URL=https://{host}");
+
+    assert_no_proof(&dir, &settings, "s3://bucket");
+    shell(&dir, &format!("{settings} {FETCH_FROM_PEER} s3://bucket")).exits(3);
+}
+
+#[test]
+fn bucket_is_no_proof_if_the_azure_emulator_is_plain_http_on_another_machine() {
+    let dir = published();
+    let emulator = "AZURE_STORAGE_USE_EMULATOR=true AZURITE_BLOB_STORAGE_URL";
+    assert_no_proof(&dir, &format!("{emulator}=http://far.test"), "az://bucket");
+
+    let root = dir.path().join("store");
+    let local = Scripted::start(move |request| {
+        let key = request.path.trim_start_matches("devstoreaccount1/bucket/");
+        answer_as_bucket(&root, key, request)
+    });
+    let line = format!("{emulator}={} {FETCH_FROM_PEER} az://bucket", local.url());
+    shell(&dir, &line).exits(0);
+}
+
+#[test]
+fn bucket_is_no_proof_if_a_key_file_names_plain_http_on_another_machine() {
+    let dir = published();
+    let key = r#"{"private_key": "", "private_key_id": "", "client_email": "",
+        "disable_oauth": true, "gcs_base_url": "http://far.test"}"#;
+    fs::write(dir.path().join("key.json"), key).expect("written");
+    let settings = "GOOGLE_SERVICE_ACCOUNT=key.json GOOGLE_ALLOW_HTTP=true";
+    assert_no_proof(&dir, settings, "gs://bucket");
 }
 
 #[test]
