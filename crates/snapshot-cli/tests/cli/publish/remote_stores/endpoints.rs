@@ -5,7 +5,7 @@
 use std::fs;
 
 use super::{FETCH, KEYS, answer_as_bucket, bucket, published, shell};
-use crate::scripted::{Answer, Scripted, answer, listen};
+use crate::scripted::{Answer, Scripted, answer, listen, with_header};
 use crate::support::TempDir;
 
 const FETCH_FROM_PEER: &str = "fetch -o out.bin --n-shards 10 --dry-run --peer";
@@ -124,6 +124,37 @@ fn bucket_is_no_proof_if_a_key_file_names_plain_http_on_another_machine() {
     fs::write(dir.path().join("key.json"), key).expect("written");
     let settings = "GOOGLE_SERVICE_ACCOUNT=key.json GOOGLE_ALLOW_HTTP=true";
     assert_no_proof(&dir, settings, "gs://bucket");
+}
+
+#[test]
+fn bucket_is_no_proof_if_it_redirects_to_where_its_answer_can_be_forged() {
+    let dir = published();
+    let target = bucket(&dir, |_| None);
+    // This address leads to the same server, but does not count as loopback.
+    let remote = target.host.replace("127.0.0.1", "0.0.0.0");
+    let run_redirected_to = |url: String, line: &str| {
+        let endpoint = Scripted::start(move |request| {
+            with_header(307, &format!("Location: {url}/{}", request.path))
+        });
+        let variables = format!(
+            "AWS_SKIP_SIGNATURE=true AWS_ENDPOINT_URL={}",
+            endpoint.url()
+        );
+        shell(&dir, &format!("{variables} {line} s3://bucket"))
+    };
+
+    run_redirected_to(format!("http://{remote}"), FETCH_FROM_PEER)
+        .refused(3, &["redirects to http://, where the answer can be forged"]);
+    let unchecked = format!("AWS_ALLOW_INVALID_CERTIFICATES=true {FETCH_FROM_PEER}");
+    run_redirected_to(format!("https://{remote}"), &unchecked).refused(
+        3,
+        &["redirects to a server whose certificate is not checked"],
+    );
+    assert_eq!(target.heads(), [""; 0]);
+
+    run_redirected_to(target.url(), FETCH_FROM_PEER).exits(0);
+    // A mirror's files are verified, so it may redirect anywhere.
+    run_redirected_to(format!("http://{remote}"), FETCH).exits(0);
 }
 
 #[test]
