@@ -229,3 +229,35 @@ fn publish_rejects_invalid_snapshot() {
     publish("info.txt", dir.path(), &[]).refused(3, &["info.txt"]);
     assert!(names(dir.path()).is_empty());
 }
+
+/// Releases before 0.16.0 replace a snapshot without removing the reservation of another one.
+#[test]
+fn publish_and_fetch_work_in_a_store_with_a_stale_reservation() {
+    use crate::support::ten_shards::command;
+
+    let dir = temp_dir();
+    let run = |line: &str| command(dir.path(), line);
+    let read = |name: &str| fs::read(dir.path().join(name)).expect("a file");
+    let catalog = || -> serde_json::Value {
+        serde_json::from_slice(&read("store/catalog.json")).expect("JSON")
+    };
+    fs::create_dir(dir.path().join("store")).expect("created");
+    for epoch in [11, 12] {
+        crate::prune::of_epoch(dir.path(), epoch);
+    }
+    run("publish 11.bin --to store").exits(0);
+    let mut stale = catalog();
+    stale["reservations"] = serde_json::json!({ "11": { "blob_id": "A".repeat(43) } });
+    fs::write(dir.path().join("store/catalog.json"), stale.to_string()).expect("written");
+
+    run("fetch --peer store --n-shards 10 -o fetched.bin").exits(0);
+    assert!(read("fetched.bin") == read("11.bin"));
+    run("publish 12.bin --to store").exits(0);
+    run("prune store --keep 2").exits(0);
+    assert!(read("store/11/snapshot_epoch_11.bin") == read("11.bin"));
+
+    run("publish 11.bin --to store").refused(1, &["--force"]);
+    run("publish 11.bin --to store --force").exits(0);
+    assert!(catalog()["reservations"].is_null());
+    assert_eq!(catalog()["snapshots"].as_array().map(Vec::len), Some(2));
+}
