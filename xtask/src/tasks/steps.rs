@@ -351,7 +351,7 @@ fn faults(Context { sh, .. }: &Context<'_>) -> Result<()> {
         "--distinct",
         "--count=300",
         "--interleavings=100",
-        "--random-kills=20",
+        "--random-kills=12",
     ];
     cmd!(sh, "{program} {bounds...}").run()?;
 

@@ -109,7 +109,7 @@ fn faults_reach_every_writing_command_of_the_recovery_page_and_the_units() {
 
 #[test]
 fn faults_do_not_count_for_a_command_with_more_or_fewer_options() {
-    let script = "sudo blob-snapshot bootstrap --config c --replace-tables\n\
+    let script = "sudo blob-snapshot bootstrap --config c --keep-old\n\
                   blob-snapshot check db && blob-snapshot prune s --keep=5 \\\n --new";
     let calls = writing_calls(script);
     assert_eq!(calls.len(), 2, "{calls:?}");

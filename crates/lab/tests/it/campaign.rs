@@ -41,6 +41,13 @@ fi
 exec "$REAL" convert "$2" --framing counted -o - > out.bin
 "#;
 
+/// A program whose repair renames the node's own snapshot, from which it has restored the tables.
+const RENAMING: &str = r#"#!/bin/sh
+"$REAL" "$@" || exit
+file=db/blob_info_snapshots/snapshot_epoch_5.bin
+[ "$1" != bootstrap ] || [ ! -e blob-snapshot-reference ] || mv $file $file.old
+"#;
+
 /// The real `blob-snapshot`, which is built beside the programs of this crate.
 fn real() -> PathBuf {
     Path::new(env!("CARGO_BIN_EXE_fault-injection")).with_file_name("blob-snapshot")
@@ -142,6 +149,18 @@ fn fault_injection_detects_a_command_that_reports_success_without_an_output_file
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let text = text(&output);
     assert!(text.contains("success without out.bin"), "{text}");
+}
+
+#[test]
+fn fault_injection_detects_a_repair_that_renames_the_only_copy_of_its_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let program = script(dir.path(), RENAMING);
+    let arguments = ["--only=bootstrap-own", "--count=0", "--random-kills=0"];
+    let output = campaign(&program, &arguments);
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let text = text(&output);
+    assert!(text.contains("_5.bin is the node's only copy"), "{text}");
+    assert!(text.contains("the same command again: "), "{text}");
 }
 
 #[test]

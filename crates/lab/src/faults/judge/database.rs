@@ -13,6 +13,7 @@ use super::rows::ReplacedRows;
 use super::trial::Trial;
 use crate::faults::commands::{Promise, SNAPSHOT_DIR};
 use crate::faults::fixtures::damaged_wal::{DamagedWal, LogPosition};
+use crate::faults::fixtures::lone_node::LoneNode;
 use crate::faults::supervise::{Exit, THIS_BINARY};
 use crate::faults::syscalls::Class;
 use crate::faults::worker::Tree;
@@ -46,23 +47,38 @@ enum WalState {
 impl<'a> Trial<'a> {
     /// Requires that a node of the network now has the rows and marks of a healthy node, and its
     /// snapshot. Other runs need not be checked like this, because they must equal the baseline.
+    ///
+    /// If nothing can restore the node's marks, the repair must record that they are missing.
     pub(super) fn judge_against_healthy_node(&mut self) {
         let fixtures = self.worker.fixtures;
         let Some(network) = fixtures.network(self.command) else {
             return;
         };
         let after = &self.baseline.after;
+        let lone_node = self.lone_node();
+        let snapshot = lone_node.map_or(&network.snapshot, |node| &node.snapshot);
         self.require(
-            after.bytes(SAVED_SNAPSHOT.as_ref()) == Some(&network.snapshot),
+            after.bytes(SAVED_SNAPSHOT.as_ref()) == Some(snapshot),
             || format!("{SAVED_SNAPSHOT} is not a healthy node's snapshot"),
         );
-        let records = after
+
+        let mut records = after
             .paths()
             .filter(|path| record_kind(path) == Some("MARKS_MISSING"));
+        if lone_node.is_some_and(|node| node.has_lost_marks) {
+            self.require(records.next().is_some(), || {
+                "nothing records that marks are lost".into()
+            });
+            return;
+        }
         self.report_each(records, "exists, although the list is complete");
         self.require(self.baseline.digest == network.digest, || {
             "the rows or marks differ from a healthy node's".into()
         });
+    }
+
+    fn lone_node(&self) -> Option<&'a LoneNode> {
+        self.worker.fixtures.lone_node(self.command)
     }
 
     fn damaged_wal(&self) -> Option<&'a DamagedWal> {
@@ -104,7 +120,11 @@ impl<'a> Trial<'a> {
         };
 
         self.judge_switch(&interrupted);
-        self.judge_stale_snapshots(&interrupted);
+        if self.lone_node().is_some() {
+            self.judge_own_snapshot(&interrupted.tree);
+        } else {
+            self.judge_stale_snapshots(&interrupted);
+        }
         self.judge_existing_files(&interrupted);
         self.judge_backup(&interrupted.tree);
         if self.has_succeeded() {
@@ -212,6 +232,16 @@ impl<'a> Trial<'a> {
                 });
             }
         }
+    }
+
+    /// Requires that a repair from the node's own snapshot leaves that file, and any list next to
+    /// it, as they are. A copy is not enough: the next repair looks only for the file's own name.
+    fn judge_own_snapshot(&mut self, now: &Tree) {
+        let changed = self.baseline.before.changed(now);
+        self.report_each(
+            changed.filter(|path| is_in_snapshot_dir(path)),
+            "is the node's only copy, but is gone or changed",
+        );
     }
 
     /// Requires that no snapshot of the old tables is lost, and that all are renamed by the time of
