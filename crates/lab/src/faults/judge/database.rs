@@ -11,7 +11,7 @@ use super::baseline::Baseline;
 use super::durability::{CLEANUP_FAILED, COPY_FAILED};
 use super::rows::ReplacedRows;
 use super::trial::Trial;
-use crate::faults::commands::{Promise, SNAPSHOT_DIR};
+use crate::faults::commands::{FaultKind, Promise, SNAPSHOT_DIR};
 use crate::faults::fixtures::damaged_wal::{DamagedWal, LogPosition};
 use crate::faults::fixtures::lone_node::LoneNode;
 use crate::faults::supervise::{Exit, THIS_BINARY};
@@ -25,6 +25,12 @@ const BACKUP: &str = "db.old";
 
 /// The copy of its snapshot that a restore saves for `publish --config`.
 const SAVED_SNAPSHOT: &str = "db/blob_info_snapshots/RESTORED_SNAPSHOT";
+
+/// The kind of record which says that the database may lack marks of invalid blobs.
+const MARKS_MISSING: &str = "MARKS_MISSING";
+
+/// The warning that goes with that record.
+const NO_LIST: &str = "no list of invalid blobs";
 
 /// The state in which a fault has left a restore.
 struct InterruptedRestore {
@@ -64,10 +70,11 @@ impl<'a> Trial<'a> {
 
         let mut records = after
             .paths()
-            .filter(|path| record_kind(path) == Some("MARKS_MISSING"));
+            .filter(|path| record_kind(path) == Some(MARKS_MISSING));
         if lone_node.is_some_and(|node| node.has_lost_marks) {
-            self.require(records.next().is_some(), || {
-                "nothing records that marks are lost".into()
+            let has_warned = self.run.stderr.contains(NO_LIST);
+            self.require(records.next().is_some() && has_warned, || {
+                "marks are lost without a record or without a warning".into()
             });
             return;
         }
@@ -96,6 +103,15 @@ impl<'a> Trial<'a> {
         let is_unread =
             faulted.is_some_and(|read| read.class == Class::Read && is_list(&read.path));
         move |path| is_unread && is_list(path)
+    }
+
+    /// Whether `path` records missing marks, because a failed read has kept a repair without a list
+    /// from confirming the node's own marks. The repair must have warned of that.
+    fn records_unconfirmed_marks(&self, path: &Path) -> bool {
+        record_kind(path) == Some(MARKS_MISSING)
+            && self.lone_node().is_some_and(|node| !node.has_lost_marks)
+            && self.kind == FaultKind::Read
+            && self.run.stderr.contains(NO_LIST)
     }
 
     /// The path of the corrupt log, if it has this `position`.
@@ -158,7 +174,7 @@ impl<'a> Trial<'a> {
         let after = &self.baseline.after;
         let is_unread_list = self.unread_list();
         let is_wrong = |path: &&Path| {
-            if is_unread_list(path) {
+            if is_unread_list(path) || self.records_unconfirmed_marks(path) {
                 return false;
             }
             if *path == Path::new(SAVED_SNAPSHOT) {
@@ -169,10 +185,8 @@ impl<'a> Trial<'a> {
             }
             is_in_snapshot_dir(path) && (after.is_file(path) || record_kind(path).is_some())
         };
-        self.report_each(
-            after.differences(now).filter(is_wrong),
-            "is missing or wrong despite the success",
-        );
+        let wrong: Vec<_> = after.differences(now).filter(is_wrong).collect();
+        self.report_each(wrong.into_iter(), "is missing or wrong despite the success");
     }
 
     /// Requires that the backup is absent or has every file of the old database, and that no byte
@@ -354,10 +368,12 @@ impl<'a> Trial<'a> {
                 || is_renamed_record
                 || is_copy_of_log
                 || is_unread_list(path)
+                || self.records_unconfirmed_marks(path)
         };
         let differences = now.differences(after).filter(|path| !may_differ(path));
+        let differences: Vec<_> = differences.collect();
         self.report_each(
-            differences,
+            differences.into_iter(),
             "is left or changed after the same command again",
         );
 
@@ -424,7 +440,7 @@ fn record_kind(path: &Path) -> Option<&str> {
     let name = path.strip_prefix(SNAPSHOT_DIR).ok()?.to_str()?;
     let (kind, _ids) = name.split_once('-')?;
     match kind {
-        RestoreRecord::FILE | "MARKS_MISSING" => Some(kind),
+        RestoreRecord::FILE | MARKS_MISSING => Some(kind),
         _ => None,
     }
 }
