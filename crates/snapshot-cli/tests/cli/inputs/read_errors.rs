@@ -9,6 +9,8 @@ use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT};
 use crate::support::{Outcome, can_trace_or_skip, cleaned, names, run, words};
 
 const REPAIR: &str = "restore peer.bin --db db --replace-tables --expect-digest 95f32702fa7b97cd";
+const OWN_REPAIR: &str = "bootstrap --config node.yaml --replace-tables";
+const REFERENCE: &str = "blob-snapshot-reference";
 const SNAPSHOTS: &str = "db/blob_info_snapshots";
 
 /// The system calls that ask for permission. For strace, a slash starts a regular expression.
@@ -103,6 +105,36 @@ fn repair_reports_an_io_error_instead_of_guessing_its_meaning() {
         let outcome = run_with_error(&host, REPAIR, file, calls, "1+").exits(3);
         assert!(outcome.stderr.contains("Input/output error"), "{outcome:?}");
         assert_eq!(current(), before, "{file}");
+    }
+}
+
+/// A host without peers, whose reference file confirms the node's own snapshot.
+fn host_with_confirmed_snapshot(version: u32) -> Host {
+    let host = Host::without_peer(version);
+    host.unpack("healthy", "db");
+    host.copy_snapshot_to(SNAPSHOT);
+
+    let digest = host.run(&format!("digest --files {SNAPSHOT}")).exits(0);
+    let line = format!("6 {}\n", &digest.text()[..16]);
+    fs::write(host.path(REFERENCE), line.repeat(2)).expect("written");
+    set_mode(&host.path(REFERENCE), 0o644);
+    host
+}
+
+#[test]
+fn own_snapshot_keeps_its_name_whichever_read_of_it_fails() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    for call in 1.. {
+        let host = host_with_confirmed_snapshot(2);
+        let when = call.to_string();
+        let outcome = try_with_error(&host, OWN_REPAIR, SNAPSHOT, "openat", &when);
+        assert!(host.path(SNAPSHOT).exists(), "{outcome:?}");
+        if outcome.is_none() {
+            assert!(call > 2, "the file is opened to confirm and to restore it");
+            break;
+        }
     }
 }
 
