@@ -139,6 +139,20 @@ fn own_snapshot_keeps_its_name_whichever_read_of_it_fails() {
 }
 
 #[test]
+fn own_snapshot_is_not_called_unconfirmed_after_an_io_error() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = host_with_confirmed_snapshot(2);
+
+    for (file, calls) in [(SNAPSHOT, "statx"), (SNAPSHOT, "read"), (REFERENCE, "read")] {
+        let outcome = run_with_error(&host, OWN_REPAIR, file, calls, "1+").exits(3);
+        assert!(outcome.stderr.contains("Input/output error"), "{outcome:?}");
+    }
+    host.run(OWN_REPAIR).exits(0);
+}
+
+#[test]
 fn publish_does_not_omit_a_list_after_an_io_error() {
     if !can_trace_or_skip() {
         return;
