@@ -174,11 +174,13 @@ fn own_snapshot_repairs_a_corrupt_table_with_the_command_that_status_prints() {
 }
 
 #[test]
-fn own_snapshot_is_used_despite_a_mirror_and_votes_or_content_digests_that_match() {
+fn own_snapshot_is_used_despite_a_mirror_and_votes_or_digests_of_its_rows_that_match() {
     let node = LoneNode::with_corrupt_objects(1);
     let sha256 = node.sha256("right.bin");
     let content = node.host.run("digest right.bin").text();
-    node.paste(&[&sha256, &sha256, &content[..64]]);
+    node.host.run("convert right.bin -o sealed.bin").exits(0);
+    let sealed = node.host.run("digest --files sealed.bin").text();
+    node.paste(&[&sha256, &sha256, &content[..64], &sealed[..16]]);
     let weights = json!([[node.blob_id("right.bin"), 6]]);
     node.set_chain(&json!({ "tally": { "epoch": 6, "weights": weights } }));
 
@@ -208,6 +210,10 @@ fn own_snapshot_is_not_used_unless_two_lines_confirm_its_bytes_and_none_contradi
     for (values, cause) in references {
         node.paste(values);
         node.assert_needs_answers(cause);
+        // One more line may spare the operator the answers.
+        let hints = node.hints("");
+        let (_, reason) = hints.split_once("cannot repair it yet").expect(&hints);
+        assert!(reason.contains(cause), "{hints}");
     }
 
     node.paste(&[&right, &right]);
