@@ -3,12 +3,14 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
 use super::{Node, WRONG};
-use crate::support::Outcome;
+use crate::support::real_node::{CHECKPOINT, Host};
 use crate::support::stand_in::StandIn;
+use crate::support::{Outcome, run};
 
 const REFERENCE: &str = "blob-snapshot-reference";
 const OUTVOTED: &str = "have voted on chain for another snapshot";
@@ -273,4 +275,28 @@ fn reference_is_no_evidence_if_everyone_can_write_it_or_the_epoch_is_certified()
     let certified = network.node.chain(11, &[(11, "11.bin")]);
     network.servers.describe(certified);
     network.bootstrap(RIGHT_PEERS).exits(0);
+}
+
+#[test]
+fn reference_with_sha256_lines_is_no_evidence_against_the_peers_of_a_node_with_only_checkpoints() {
+    let host = Host::new(2);
+    host.unpack("healthy", "db");
+    host.take_checkpoint(CHECKPOINT);
+    host.write_boundary(CHECKPOINT, 2);
+    let sha256 = run(Command::new("sha256sum").arg(host.path("peer.bin"))).text();
+    let line = format!("6 {}\n", &sha256[..64]);
+    fs::write(host.path(REFERENCE), line.repeat(2)).expect("written");
+
+    let status = "status --config node.yaml --state state --n-shards 10 --peer peer --json";
+    let report = host.run(status).json();
+    assert!(
+        !report["warnings"].to_string().contains("a lost disk"),
+        "{report}"
+    );
+    assert!(
+        report["advice"]
+            .to_string()
+            .contains("a SHA-256 cannot match"),
+        "{report}"
+    );
 }
