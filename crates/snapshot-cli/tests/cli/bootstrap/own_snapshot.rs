@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use snapshot_format::InvalidBlobs;
+use snapshot_format::{Epoch, InvalidBlobs};
 
 use crate::inputs::node_state::corrupt_first_blocks;
 use crate::support::real_node::{Host, SNAPSHOT, real_fixture};
@@ -212,7 +212,7 @@ fn own_snapshot_is_not_used_unless_two_lines_confirm_its_bytes_and_none_contradi
         node.assert_needs_answers(cause);
         // One more line may spare the operator the answers.
         let hints = node.hints("");
-        let (_, reason) = hints.split_once("cannot repair it yet").expect(&hints);
+        let (_, reason) = hints.split_once("the node's snapshot yet").expect(&hints);
         assert!(reason.contains(cause), "{hints}");
     }
 
@@ -285,6 +285,24 @@ fn own_snapshot_does_not_call_marks_complete_that_the_damage_may_have_cost() {
         damage(&node.host);
         node.assert_repaired(&node.host.run(REPAIR).exits(0));
     }
+}
+
+#[test]
+fn own_snapshot_asks_for_no_answers_on_a_network_without_any_invalid_blob() {
+    let node = LoneNode::new(1);
+    let empty = InvalidBlobs::complete(Epoch(6), Vec::new()).expect("a list");
+    fs::write(node.host.path("empty"), empty.encode()).expect("written");
+    fs::remove_dir_all(node.host.path("db")).expect("removed");
+    node.host
+        .run("restore right.bin --db db --invalid-blobs empty")
+        .exits(0);
+    node.host.copy_snapshot_to(SNAPSHOT);
+    corrupt_first_blocks(&node.host, OBJECTS);
+
+    let outcome = node.host.run(REPAIR).exits(0);
+    assert!(!outcome.stderr.contains("list of invalid"), "{outcome:?}");
+    assert!(!outcome.text().contains("answers"), "{outcome:?}");
+    assert_eq!(node.own_list(), empty);
 }
 
 #[test]
