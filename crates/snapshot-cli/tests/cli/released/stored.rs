@@ -452,10 +452,10 @@ mod since_release_0_4 {
 
     use super::*;
 
-    const RELEASES: [&str; 17] = [
+    const RELEASES: [&str; 18] = [
         "2cb26754", "e64c3d70", "2d86f818", "2a4ffb36", "db716ad4", "0b182cc1", "4860f2d5",
         "6e3fddda", "691d4dbf", "73c5fe45", "ba76e8a7", "eb913a14", "dc61b392", "17053f38",
-        "317db905", "52c0ae0e", "ce97a423",
+        "317db905", "52c0ae0e", "ce97a423", "12f22699",
     ];
 
     fn read_json(path: &Path) -> Value {
@@ -507,7 +507,8 @@ mod since_release_0_4 {
             ("alarm-running", "has not flushed that log since"),
             ("alarm-stopped", "truncated or deleted since"),
         ];
-        for dir in ["dc61b392", "17053f38", "317db905", "52c0ae0e", "ce97a423"].map(stored_by) {
+        let releases_with_alarms = RELEASES.into_iter().skip_while(|name| *name != "dc61b392");
+        for dir in releases_with_alarms.map(stored_by) {
             for (name, change) in alarms {
                 let path = dir.path().canonicalize().expect("a directory").join(name);
                 let config = format!("storage_path: {}/db\n", path.display());
