@@ -79,9 +79,8 @@ fn bootstrap_creates_a_database_from_a_mirror() {
     let done = run(&mut bootstrap(dir.path(), NEXT)).exits(0);
     for part in [
         "--replace-tables --peer STORE` (replace STORE with the URL that another operator \
-         publishes to); if nobody publishes one, use",
-        "--replace-tables --answers ANSWERS`",
-        "docs/recovery.md)\nnext: 2. start the node\n",
+         publishes to); if nobody publishes one, use `bootstrap --answers` (docs/recovery.md, \
+         \"Recover without peers\")\nnext: 2. start the node\n",
     ] {
         assert!(done.text().contains(part), "{}", done.text());
     }
