@@ -77,13 +77,10 @@ fn bootstrap_creates_a_database_from_a_mirror() {
     );
     assert_eq!(names(dir.path()), ["mirror"]);
     let done = run(&mut bootstrap(dir.path(), NEXT)).exits(0);
-    for part in [
-        "--replace-tables --peer STORE` (replace STORE with the URL that another operator \
-         publishes to); if nobody publishes one, use `bootstrap --answers` (docs/recovery.md, \
-         \"Recover without peers\")\nnext: 2. start the node\n",
-    ] {
-        assert!(done.text().contains(part), "{}", done.text());
-    }
+    let next_steps = "--replace-tables --peer STORE` (replace STORE with the URL that another \
+                      operator publishes to); if nobody publishes one, use `bootstrap --answers` \
+                      (docs/recovery.md, \"Recover without peers\")\nnext: 2. start the node\n";
+    assert!(done.text().contains(next_steps), "{}", done.text());
     assert_eq!(names(dir.path()), ["db", "mirror"]);
     assert!(snapshot_of(&dir.path().join("db")) == fixture_bytes("counted.bin"));
     // A run may have been killed when only the end was missing.
