@@ -6,7 +6,7 @@ use std::path::Path;
 
 use snapshot_format::{PerTable, Table};
 
-use crate::restore::{Obstacle, Plan, RestoreError, RestoreOptions, Source};
+use crate::restore::{PathProblem, Plan, RestoreError, RestoreOptions, Source};
 use snapshot_file::{Progress, SnapshotSummary};
 
 /// The result of [`bulk_load`].
@@ -36,7 +36,7 @@ pub fn bulk_load(
 ) -> Result<LoadSummary, RestoreError> {
     let has_files = fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some());
     if has_files {
-        return Err(Obstacle::NotEmpty.at(dir).into());
+        return Err(PathProblem::NotEmpty.at(dir).into());
     }
 
     let source = Source::open(&[snapshot.to_path_buf()])?;

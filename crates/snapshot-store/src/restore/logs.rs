@@ -18,7 +18,7 @@ use rocksdb_logs::Cut;
 use snapshot_file::Progress;
 use snapshot_file::filesystem::{self, Owner};
 
-use super::error::{Finding, Obstacle, RestoreError, cannot};
+use super::error::{Finding, PathProblem, RestoreError, cannot};
 use super::target_lock::TargetLock;
 use crate::database::unreadable;
 use crate::files::{copy_file, if_exists, logs_in, name_before_restore};
@@ -58,7 +58,7 @@ impl LogLengths {
     pub(super) fn require_unchanged(&self, lock: &TargetLock) -> Result<(), RestoreError> {
         let dir = lock.directory()?;
         if Self::read(dir).map_err(cannot("read", dir))? != *self {
-            return Err(Obstacle::Started.at(dir).into());
+            return Err(PathProblem::Started.at(dir).into());
         }
         Ok(())
     }
@@ -75,15 +75,15 @@ pub(super) fn find_obstacle_to_cuts(cuts: &[Cut]) -> Option<Finding> {
     for cut in effective_cuts(cuts) {
         let log = &cut.path;
         if filesystem::is_immutable(log) {
-            return Some(Obstacle::Immutable.at(log));
+            return Some(PathProblem::Immutable.at(log));
         }
 
         // `detach_from_backups` replaces a hard-linked log by this user's own copy.
         let is_hard_linked = fs::metadata(log).is_ok_and(|metadata| metadata.nlink() > 1);
         if !is_hard_linked && let Err(error) = File::options().write(true).open(log) {
             return Some(match error.kind() {
-                io::ErrorKind::PermissionDenied => Obstacle::NoPermission.at(log),
-                io::ErrorKind::ReadOnlyFilesystem => Obstacle::ReadOnly.at(log),
+                io::ErrorKind::PermissionDenied => PathProblem::NoPermission.at(log),
+                io::ErrorKind::ReadOnlyFilesystem => PathProblem::ReadOnly.at(log),
                 _ => unreadable(log)(error).into(),
             });
         }

@@ -13,7 +13,7 @@ use snapshot_file::filesystem::Owner;
 use snapshot_file::lock::{self, HeldLock};
 use snapshot_file::{filesystem, os, publish};
 
-use super::error::{Finding, Obstacle, RestoreError, cannot};
+use super::error::{Finding, PathProblem, RestoreError, cannot};
 use crate::database::OpenError;
 use crate::files::{exists, if_exists};
 
@@ -72,7 +72,7 @@ impl TargetLock {
         // Another restore may have removed the lock file in the meantime. `hold` then succeeds
         // without locking anything.
         if !exists(&target.join(LOCK)).map_err(&read_error)? || !held.is_held(target) {
-            return Err(Obstacle::Busy.at(target).into());
+            return Err(PathProblem::Busy.at(target).into());
         }
         lock.held = Some(held);
         Ok(lock)
@@ -83,7 +83,7 @@ impl TargetLock {
     pub(super) fn of_new_database(target: &Path) -> Result<Self, RestoreError> {
         let lock = Self::take(target)?;
         if exists(&target.join("CURRENT")).map_err(cannot("read", target))? {
-            return Err(Obstacle::Exists.at(target).into());
+            return Err(PathProblem::Exists.at(target).into());
         }
         Ok(lock)
     }
@@ -95,7 +95,7 @@ impl TargetLock {
     /// If somebody has deleted the lock file, so that a node may have started.
     pub fn directory(&self) -> Result<&Path, RestoreError> {
         if !self.is_held() {
-            return Err(Obstacle::Started.at(&self.target).into());
+            return Err(PathProblem::Started.at(&self.target).into());
         }
         Ok(&self.target)
     }
@@ -176,7 +176,7 @@ fn in_use_finding(target: &Path, pid: Option<u32>) -> Finding {
     // has no working directory that would identify it.
     let program = pid.and_then(os::program_name);
     if program.is_some_and(|name| name.starts_with("blob-snapshot")) {
-        return Obstacle::Busy.at(target);
+        return PathProblem::Busy.at(target);
     }
 
     let path = target.to_path_buf();

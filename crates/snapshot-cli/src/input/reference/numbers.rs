@@ -69,7 +69,7 @@ fn in_table(line: &str, column: EpochColumn) -> Option<Vec<Epoch>> {
 fn in_output(line: &str) -> Option<Vec<Epoch>> {
     // `sha256sum --binary` puts `*` before the path.
     let line = line.replacen(" *", "  ", 1);
-    let is_content = |cell| matches!(parse_value(cell), Some(Value::Content(_)));
+    let is_content = |cell| matches!(parse_value(cell), Some(Value::ContentOrSha256(_)));
     let is_file = |cell| cell == "-" || matches!(parse_value(cell), Some(Value::File(_)));
     let epoch = match aligned_cells(&line)[..] {
         [content, "-", "-", path] if is_content(content) => epoch_in_path(path),

@@ -28,7 +28,7 @@ use super::old_database;
 use super::removal::remove_closed_tree;
 use crate::database::UNFINISHED_FILE;
 use crate::files::{exists, if_exists, numbered_files};
-use crate::restore::error::{Finding, Obstacle, RestoreError, cannot};
+use crate::restore::error::{Finding, PathProblem, RestoreError, cannot};
 use crate::restore::target_lock::TargetLock;
 use snapshot_file::{filesystem, publish};
 
@@ -175,7 +175,7 @@ pub(in crate::restore) fn obstacle(target: &Path) -> Result<Option<Finding>, Res
     let leftover = find_leftover(target, keep_old).map_err(cannot("read", target))?;
     let path = target.to_path_buf();
     Ok(match leftover {
-        Leftover::BetweenRenames(_) => Some(Obstacle::Interrupted.at(&sibling_dir(target))),
+        Leftover::BetweenRenames(_) => Some(PathProblem::Interrupted.at(&sibling_dir(target))),
         Leftover::Unknown(old) => Some(Finding::Displaced { path, old }),
         Leftover::Nothing | Leftover::Removable | Leftover::Backup(_) => None,
     })
@@ -204,7 +204,7 @@ pub(in crate::restore) fn finish(target: &Path, keep_old: bool) -> Result<(), Re
         return Ok(());
     };
     marker.try_lock().map_err(|error| match error {
-        TryLockError::WouldBlock => Obstacle::Busy.at(&dir).into(),
+        TryLockError::WouldBlock => PathProblem::Busy.at(&dir).into(),
         TryLockError::Error(source) => cannot("lock", &dir)(source),
     })?;
 

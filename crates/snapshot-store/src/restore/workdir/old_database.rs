@@ -19,7 +19,7 @@ use snapshot_file::filesystem::{Owner, is_immutable};
 use snapshot_file::{Progress, filesystem};
 
 use crate::files::{copy_file, exists, if_exists, number};
-use crate::restore::error::{Finding, Obstacle, RestoreError, cannot};
+use crate::restore::error::{Finding, PathProblem, RestoreError, cannot};
 use crate::restore::report::KEEPING;
 use crate::restore::target_lock::TargetLock;
 
@@ -170,14 +170,14 @@ pub(in crate::restore) fn plan_backup(
 fn try_place_and_links(target: &Path, findings: &mut Vec<Finding>) -> io::Result<BackupPlan> {
     let place = choose_backup_path(target)?;
     if exists(&place)? {
-        findings.push(Obstacle::Kept.at(&place));
+        findings.push(PathProblem::Kept.at(&place));
     }
 
     let files = FilesToKeep::list(target)?;
     // A file with the immutable attribute (`chattr +i`) cannot be hard-linked.
     let (immutable, linkable): (Vec<_>, Vec<_>) =
         files.tables.iter().partition(|file| is_immutable(file));
-    findings.extend(immutable.iter().map(|file| Obstacle::Immutable.at(file)));
+    findings.extend(immutable.iter().map(|file| PathProblem::Immutable.at(file)));
 
     // The permission to link a file depends on its owner and mode, so try one file of each kind.
     let mut samples = BTreeMap::new();
@@ -215,7 +215,7 @@ pub(super) fn rename(old: &Path, lock: &TargetLock) -> Result<(), RestoreError> 
     let target = lock.directory()?;
     let place = choose_backup_path(target).map_err(cannot("rename a directory out of", target))?;
     if exists(&place).map_err(cannot("read", &place))? {
-        return Err(cannot("rename", old)(Obstacle::Kept.at(&place)));
+        return Err(cannot("rename", old)(PathProblem::Kept.at(&place)));
     }
     fs::rename(old, &place).map_err(cannot("rename", old))?;
     sync_parent(&place)

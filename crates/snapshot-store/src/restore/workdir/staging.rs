@@ -32,7 +32,7 @@ use super::removal::remove_closed_tree;
 use super::{added, old_database, renames};
 use crate::database::{OpenError, WORKING_DIR};
 use crate::files::{exists, if_exists, largest_number, number, numbered_files};
-use crate::restore::error::{Finding, Obstacle, RestoreError, cannot};
+use crate::restore::error::{Finding, PathProblem, RestoreError, cannot};
 use crate::restore::report::RestoreWarning;
 use crate::restore::state::is_replaced;
 use crate::restore::target_lock::TargetLock;
@@ -121,7 +121,7 @@ pub(in crate::restore) fn find_foreign_leftover(target: &Path) -> Option<Finding
     if error.kind() != io::ErrorKind::PermissionDenied || is_empty {
         return None;
     }
-    Some(Obstacle::NoPermission.at(&path))
+    Some(PathProblem::NoPermission.at(&path))
 }
 
 /// Returns the reason, if any, not to create a database in `target`, which has no `CURRENT`:
@@ -145,7 +145,7 @@ pub(in crate::restore) fn find_obstacle(target: &Path) -> io::Result<Option<Find
             continue;
         }
         if number(&name).is_some() {
-            return Ok(Some(Obstacle::NoCurrent.at(&entry.path())));
+            return Ok(Some(PathProblem::NoCurrent.at(&entry.path())));
         }
 
         let is_hidden = name.as_encoded_bytes().starts_with(b".");
@@ -155,7 +155,7 @@ pub(in crate::restore) fn find_obstacle(target: &Path) -> io::Result<Option<Find
     }
 
     if has_other_files && !filesystem::is_mount_point(target).unwrap_or(false) {
-        return Ok(Some(Obstacle::NotEmpty.at(target)));
+        return Ok(Some(PathProblem::NotEmpty.at(target)));
     }
     Ok(None)
 }
@@ -378,7 +378,7 @@ pub(in crate::restore) fn clear(lock: &TargetLock) -> Result<Cleared, RestoreErr
     if manifest.is_none()
         && let Some(finding @ Finding::Path { what, .. }) =
             find_obstacle(target).map_err(&unreadable)?
-        && what == Obstacle::NoCurrent
+        && what == PathProblem::NoCurrent
     {
         return Ok(Cleared::Partly(finding.into()));
     }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use snapshot_file::Progress;
 use snapshot_format::{Digest, Epoch};
 use snapshot_store::restore::{
-    Action, Finding, Obstacle, Plan, RestoreError, RestoreOptions, Source, ToldCursor,
+    Action, Finding, PathProblem, Plan, RestoreError, RestoreOptions, Source, ToldCursor,
 };
 use snapshot_store::{Database, OpenOptions};
 
@@ -91,7 +91,7 @@ fn checks_before_a_restore_report_all_problems_at_once() {
                     next: 35_938
                 },
                 Finding::Path {
-                    what: Obstacle::NoParent,
+                    what: PathProblem::NoParent,
                     ..
                 },
             ]
@@ -151,7 +151,7 @@ fn restore_of_a_new_database_rejects_a_path_that_already_holds_data() {
         matches!(
             found.as_slice(),
             [Finding::Path {
-                what: Obstacle::Exists,
+                what: PathProblem::Exists,
                 ..
             }]
         ),
@@ -167,7 +167,7 @@ fn restore_of_a_new_database_rejects_a_path_that_already_holds_data() {
         matches!(
             found.as_slice(),
             [Finding::Path {
-                what: Obstacle::NotEmpty,
+                what: PathProblem::NotEmpty,
                 ..
             }]
         ),
@@ -178,7 +178,7 @@ fn restore_of_a_new_database_rejects_a_path_that_already_holds_data() {
         matches!(
             found.as_slice(),
             [Finding::Path {
-                what: Obstacle::NotADirectory,
+                what: PathProblem::NotADirectory,
                 ..
             }]
         ),
@@ -190,7 +190,7 @@ fn restore_of_a_new_database_rejects_a_path_that_already_holds_data() {
             matches!(
                 found.first(),
                 Some(Finding::Path {
-                    what: Obstacle::NothingToReplace,
+                    what: PathProblem::NothingToReplace,
                     ..
                 })
             ),

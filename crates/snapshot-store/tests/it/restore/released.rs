@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use snapshot_store::restore::{
-    Action, Finding, Obstacle, Plan, RestoreError, RestoreOptions, Source, condition,
+    Action, Finding, PathProblem, Plan, RestoreError, RestoreOptions, Source, condition,
 };
 use tempfile::TempDir;
 
@@ -66,7 +66,7 @@ fn restore_finishes_a_database_swap_that_an_earlier_release_left_half_done() {
             matches!(
                 found.first(),
                 Some(Finding::Path {
-                    what: Obstacle::Interrupted,
+                    what: PathProblem::Interrupted,
                     ..
                 })
             ),
@@ -87,7 +87,7 @@ fn restore_finishes_a_database_swap_that_an_earlier_release_left_half_done() {
     let refused = restored(&other, &target, &RestoreOptions::default());
     assert!(
         matches!(&refused, Err(RestoreError::Refused { findings })
-            if matches!(findings[..], [Finding::Path { what: Obstacle::Exists, .. }])),
+            if matches!(findings[..], [Finding::Path { what: PathProblem::Exists, .. }])),
         "{refused:?}"
     );
     let replace = RestoreOptions {
@@ -216,7 +216,7 @@ fn restore_finishes_the_backup_that_an_earlier_release_began_before_it_was_kille
                     assert!(matches!(
                         findings[..],
                         [Finding::Path {
-                            what: Obstacle::Exists,
+                            what: PathProblem::Exists,
                             ..
                         }]
                     ));
@@ -225,7 +225,7 @@ fn restore_finishes_the_backup_that_an_earlier_release_began_before_it_was_kille
                     assert!(matches!(
                         findings[..],
                         [Finding::Path {
-                            what: Obstacle::Kept,
+                            what: PathProblem::Kept,
                             ..
                         }]
                     ));

@@ -8,7 +8,7 @@ use node_tables::{BlobInfo, BlobInfoV1, ColumnFamily};
 use rocksdb::Options;
 use snapshot_file::Progress;
 use snapshot_store::restore::{
-    Action, Finding, Obstacle, Plan, RestoreError, RestoreOptions, Source,
+    Action, Finding, PathProblem, Plan, RestoreError, RestoreOptions, Source,
 };
 use snapshot_store::{Database, Db, OpenOptions};
 
@@ -176,7 +176,7 @@ fn restore_does_not_touch_a_working_directory_that_belongs_to_someone_else() {
     let second = restored(&file, &target, &options(false));
     assert!(
         matches!(&second, Err(RestoreError::Refused { findings })
-            if matches!(findings[..], [Finding::Path { what: Obstacle::Busy, .. }])),
+            if matches!(findings[..], [Finding::Path { what: PathProblem::Busy, .. }])),
         "{second:?}"
     );
     let built = tables.build_aggregate(&progress).unwrap();

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use snapshot_file::Progress;
 use snapshot_format::{PerObjectBlobInfo, Record};
-use snapshot_store::restore::{Destination, Finding, Obstacle, RestoreError, Source, restore};
+use snapshot_store::restore::{Destination, Finding, PathProblem, RestoreError, Source, restore};
 use test_support::rows::object_row;
 
 use super::replace::{contents, node_database, options, snapshot};
@@ -33,7 +33,7 @@ fn restore_does_not_overwrite_a_database_that_a_node_creates_in_the_meantime() {
     assert!(contents(&db) == before, "the database changed: {result:?}");
     assert!(
         matches!(&result, Err(RestoreError::Refused { findings })
-            if matches!(findings[..], [Finding::Path { what: Obstacle::Exists, .. }])),
+            if matches!(findings[..], [Finding::Path { what: PathProblem::Exists, .. }])),
         "{result:?}"
     );
 }

@@ -18,7 +18,7 @@ use seccompiler::{
     SeccompRule,
 };
 use snapshot_store::restore::{
-    Condition, Finding, Obstacle, Plan, RestoreError, RestoreOptions, RestoreWarning, Source,
+    Condition, Finding, PathProblem, Plan, RestoreError, RestoreOptions, RestoreWarning, Source,
     condition,
 };
 use snapshot_store::{Db, OpenError, OpenOptions, WalRecovery};
@@ -48,7 +48,7 @@ fn restore_rejects_a_target_inside_a_database() {
         assert!(
             matches!(
                 &found[..],
-                [Finding::Path { path, what: Obstacle::IsDatabase }] if path.ends_with("node")
+                [Finding::Path { path, what: PathProblem::IsDatabase }] if path.ends_with("node")
             ),
             "{found:?}"
         );
@@ -97,7 +97,7 @@ fn checks_before_a_repair_name_an_immutable_file_that_would_block_it() {
             .map(|finding| match finding {
                 Finding::Path {
                     path,
-                    what: Obstacle::Immutable,
+                    what: PathProblem::Immutable,
                 } => path.clone(),
                 other => panic!("{other}"),
             });

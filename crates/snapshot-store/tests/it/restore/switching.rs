@@ -15,7 +15,7 @@ use snapshot_file::lock::{LockState, hold, holder};
 use snapshot_file::{Progress, with_causes};
 use snapshot_format::{Epoch, SectionId, Table};
 use snapshot_store::restore::{
-    Action, Condition, Finding, Obstacle, OtherFamilies, Plan, RestoreError, RestoreOptions,
+    Action, Condition, Finding, OtherFamilies, PathProblem, Plan, RestoreError, RestoreOptions,
     RestoreWarning, Source, condition,
 };
 use snapshot_store::wal::read_manifest;
@@ -296,7 +296,7 @@ fn restore_rejects_a_database_that_lacks_the_rocksdb_file_named_current() {
     let refused = restored(&file, &target, &options(false));
     assert!(
         matches!(&refused, Err(RestoreError::Refused { findings })
-            if matches!(findings[..], [Finding::Path { what: Obstacle::NoCurrent, .. }])),
+            if matches!(findings[..], [Finding::Path { what: PathProblem::NoCurrent, .. }])),
         "{refused:?}"
     );
     assert_eq!(contents(&target), before);
@@ -356,7 +356,7 @@ fn repair_refuses_to_overwrite_the_database_backup_of_an_earlier_repair() {
     let refused = restored(&file, &target, &again);
     assert!(
         matches!(&refused, Err(RestoreError::Refused { findings })
-            if matches!(findings[..], [Finding::Path { what: Obstacle::Kept, .. }])),
+            if matches!(findings[..], [Finding::Path { what: PathProblem::Kept, .. }])),
         "{refused:?}"
     );
     assert_eq!(contents(&dir.path().join("db.old")), before);
@@ -436,7 +436,7 @@ fn repair_aborts_without_changes_if_the_lock_file_is_replaced_during_the_repair(
     let refused = built.install(&progress);
     assert!(
         matches!(&refused, Err(RestoreError::Refused { findings })
-            if matches!(findings[..], [Finding::Path { what: Obstacle::Started, .. }])),
+            if matches!(findings[..], [Finding::Path { what: PathProblem::Started, .. }])),
         "{refused:?}"
     );
     assert_eq!(contents_of_files(&target), before);
@@ -521,7 +521,7 @@ fn cleanup_of_a_restore_deletes_nothing_if_the_rocksdb_file_named_current_is_mis
         let refused = restored(&file, &target, &options(false));
         assert!(
             matches!(&refused, Err(RestoreError::Refused { findings })
-                if matches!(findings[..], [Finding::Path { what: Obstacle::NoCurrent, .. }])),
+                if matches!(findings[..], [Finding::Path { what: PathProblem::NoCurrent, .. }])),
             "{refused:?}"
         );
         assert_eq!(contents_of_files(&target), before);
