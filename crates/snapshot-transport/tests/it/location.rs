@@ -68,11 +68,29 @@ fn invalid_store_url_is_rejected_with_a_reason() {
             "http://me:12#s@a.com",
             "invalid URL: it has an unescaped #; in user",
         ),
+        ("s3://b/one # our bucket", "a bucket's URL has a #"),
+        ("gs://b/one/ ; our bucket", "a bucket's URL has a #"),
+        ("az://b/one /two", "a bucket's URL has a #"),
         ("ftp://a/b", "ftp:// is not supported"),
         ("walrus+s3://a", "walrus+s3:// is not supported"),
     ] {
         let error = text.parse::<Location>().unwrap_err().to_string();
         assert!(error.starts_with(reason), "{error}");
+    }
+}
+
+#[test]
+fn bucket_prefix_may_have_a_space_in_a_name_or_an_escaped_one_at_its_end() {
+    for (text, path) in [
+        ("s3://b/our snapshots", "/our%20snapshots"),
+        ("s3://b/one%20", "/one%20"),
+        ("s3://b/one/ ", "/one/"),
+    ] {
+        let location: Location = text.parse().expect("a location");
+        assert!(
+            matches!(&location, Location::Bucket(url) if url.path() == path),
+            "{location:?}"
+        );
     }
 }
 

@@ -107,3 +107,38 @@ fn proxy_is_not_named_if_the_request_has_bypassed_it() {
     }
     assert_eq!(proxy.heads(), [""; 0]);
 }
+
+#[test]
+fn proxy_is_named_without_its_query() {
+    let proxy = Scripted::start(|_| answer(403, ""));
+    let variable = format!("http_proxy={}/?key={SECRET}", proxy.url());
+    let outcome = shell(&published(), &format!("{variable} {FETCH} http://far.test"));
+
+    let words = format!("(through the proxy {}, which", proxy.host);
+    assert_no_secret(&outcome.refused(3, &[&words]).stderr);
+}
+
+#[test]
+fn proxy_gets_the_requests_for_a_bucket_but_not_for_the_credentials_of_a_container() {
+    let dir = published();
+    std::fs::write(dir.path().join("token"), SECRET).expect("written");
+    let keys = r#"{"AccessKeyId": "of-role", "SecretAccessKey": "b", "Token": "c",
+        "Expiration": "2099-01-01T00:00:00Z"}"#;
+    let agent = Scripted::start(move |_| answer(200, keys));
+    let proxy = Scripted::start(|_| answer(403, ""));
+
+    // This address reaches the same local server, but does not count as loopback.
+    let agent_url = agent.url().replace("127.0.0.1", "0.0.0.0");
+    let line = format!(
+        "http_proxy={} AWS_CONTAINER_CREDENTIALS_FULL_URI={agent_url} \
+         AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=token AWS_ENDPOINT_URL=http://far.test \
+         inspect s3://bucket",
+        proxy.url()
+    );
+    shell(&dir, &line).exits(3);
+
+    let proxied = proxy.heads().concat();
+    assert_no_secret(&proxied);
+    assert!(proxied.contains("Credential=of-role/"), "{proxied}");
+    assert!(agent.heads().concat().contains(SECRET));
+}
