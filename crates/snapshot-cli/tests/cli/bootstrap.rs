@@ -2,6 +2,7 @@
 
 mod early_node;
 mod marks_of_peers;
+mod own_marks;
 mod own_snapshot;
 pub(crate) mod peers;
 
