@@ -169,6 +169,23 @@ fn recovering_node_is_pending_after_a_restore_until_it_is_active_or_its_marks_ar
 }
 
 #[test]
+fn recovering_node_is_pending_only_in_the_two_epochs_after_its_restore() {
+    let host = node_restored_with_all_marks(1);
+    store_status(&host, NodeStatus::RecoverMetadata);
+    let mut snapshot = fs::read(host.path(SNAPSHOT)).expect("a snapshot");
+
+    for (epoch, verdict) in [(8, "pending"), (9, "agrees")] {
+        // The epoch is the first field of the header.
+        snapshot[9] = epoch;
+        let file = SNAPSHOT.replace('6', &epoch.to_string());
+        fs::write(host.path(&file), &snapshot).expect("written");
+        let digests = host.run(&format!("digest {file}")).exits(0);
+        fs::write(host.path("reference"), digests.stdout).expect("written");
+        status(&host, "--reference reference", verdict);
+    }
+}
+
+#[test]
 fn recovering_node_agrees_if_it_was_never_restored() {
     let host = Host::new(1);
     host.unpack("healthy", "db");
