@@ -8,9 +8,9 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::{Node, WRONG};
-use crate::support::real_node::{CHECKPOINT, Host};
+use crate::support::real_node::{Host, SNAPSHOT};
 use crate::support::stand_in::StandIn;
-use crate::support::{Outcome, run};
+use crate::support::{Outcome, fixture_bytes, run};
 
 const REFERENCE: &str = "blob-snapshot-reference";
 const OUTVOTED: &str = "have voted on chain for another snapshot";
@@ -77,6 +77,21 @@ impl Network {
         outcome
     }
 
+    /// Creates two peers with a wrong snapshot of epoch 10, and `file` for epoch 11. Returns the
+    /// options that name them.
+    fn peers_that_were_wrong_in_epoch_10(&self, file: &str) -> &'static str {
+        let node = &self.node;
+        let mut older = fs::read(node.dir().join("wrong.bin")).expect("read");
+        // The epoch is the first field of the header.
+        older[9] = 10;
+        node.write("wrong-10.bin", older);
+        for peer in ["older-1", "older-2"] {
+            node.publish("wrong-10.bin", peer);
+            node.run(&format!("publish {file} --to {peer}")).exits(0);
+        }
+        "--peer older-1 --peer older-2"
+    }
+
     /// Publishes `file` in the sealed framing, to a store that is named `peer`.
     fn publish_sealed(&self, file: &str, peer: &str) {
         let sealed = format!("{peer}-file.bin");
@@ -137,15 +152,7 @@ fn outvoted_snapshot_gets_no_printed_repair_and_is_not_installed() {
 fn outvoted_peers_do_not_get_their_older_epoch_installed_instead() {
     let network = Network::new();
     let node = &network.node;
-    let mut older = fs::read(node.dir().join("wrong.bin")).expect("read");
-    // The epoch is the first field of the header.
-    older[9] = 10;
-    node.write("wrong-10.bin", older);
-    for peer in ["older-1", "older-2"] {
-        node.publish("wrong-10.bin", peer);
-        node.run(&format!("publish wrong.bin --to {peer}")).exits(0);
-    }
-    let peers = "--peer older-1 --peer older-2";
+    let peers = network.peers_that_were_wrong_in_epoch_10("wrong.bin");
 
     // The node is right, but has not written its snapshot of epoch 11 yet.
     node.has(10, "10.bin");
@@ -153,6 +160,93 @@ fn outvoted_peers_do_not_get_their_older_epoch_installed_instead() {
     network.vote(11, &[("11.bin", 6)]);
     assert_no_repair(&network.is("differs", peers), OUTVOTED);
     network.bootstrap(peers).refused(1, &[OUTVOTED]);
+}
+
+#[test]
+fn contradicted_peers_stay_refused_after_a_boundary_until_newer_evidence_supports_them() {
+    const EARLIER: &str = "the peers still list an earlier snapshot that is contradicted";
+
+    let network = Network::new();
+    let node = &network.node;
+    let peers = network.peers_that_were_wrong_in_epoch_10("wrong.bin");
+    let of_epoch_10 = format!("10 {}\n", node.blob_id("10.bin", 10)).repeat(2);
+    node.write(REFERENCE, &of_epoch_10);
+
+    let report = network.is("differs", peers);
+    assert_no_repair(&report, EARLIER);
+    assert!(report["warnings"].to_string().contains(EARLIER), "{report}");
+    for options in [peers, &format!("{peers} --dry-run")] {
+        let words = [EARLIER, "2 values for epoch 10", "use other operators"];
+        network.bootstrap(options).refused(1, &words);
+    }
+
+    // These peers do not list epoch 10, as if they had withdrawn it after a repair.
+    network.bootstrap(WRONG_PEERS).exits(0);
+
+    let of_epoch_11 = format!("11 {}\n", node.sha256("wrong.bin")).repeat(2);
+    node.write(REFERENCE, of_epoch_10 + &of_epoch_11);
+    assert_ne!(network.is("differs", peers)["repair"], json!([]));
+    network.bootstrap(peers).exits(0);
+}
+
+#[test]
+fn contradicted_peers_get_no_printed_repair_if_the_earlier_lines_match_the_nodes_deleted_file() {
+    let network = Network::new();
+    let node = &network.node;
+    let peers = network.peers_that_were_wrong_in_epoch_10("wrong.bin");
+    let line = format!("10 {}\n", node.sha256("10.bin"));
+    node.write(REFERENCE, line.repeat(2));
+
+    for (epoch, file) in [(10, "10.bin"), (11, "11.bin")] {
+        node.has(epoch, file);
+        assert_no_repair(&network.is("differs", peers), "2 values for epoch 10");
+    }
+}
+
+#[test]
+fn contradicted_snapshot_of_an_earlier_format_version_does_not_count_against_the_peers() {
+    let network = Network::new();
+    let node = &network.node;
+    node.write("v2.bin", fixture_bytes("counted-v2.bin"));
+    let peers = network.peers_that_were_wrong_in_epoch_10("v2.bin");
+    let line = format!("10 {}\n", node.blob_id("10.bin", 10));
+    node.write(REFERENCE, line.repeat(2));
+
+    node.has(11, "wrong.bin");
+    assert_ne!(network.is("differs", peers)["repair"], json!([]));
+    network.bootstrap(peers).exits(0);
+}
+
+#[test]
+fn votes_for_the_nodes_later_snapshot_prevent_a_printed_repair_from_the_epoch_before() {
+    let network = Network::new();
+    let node = &network.node;
+    assert_ne!(network.is("differs", WRONG_PEERS)["repair"], json!([]));
+
+    node.has(12, "12.bin");
+    let mut chain = node.chain(12, &[]);
+    chain["tally"] = json!({ "epoch": 12, "weights": [[node.blob_id("12.bin", 10), 6]] });
+    network.servers.describe(chain);
+    let report = network.is("differs", WRONG_PEERS);
+    assert_no_repair(&report, "wait until the peers have published epoch 12");
+}
+
+#[test]
+fn full_node_with_plain_http_objects_to_a_snapshot_but_does_not_overrule_the_reference() {
+    let mut network = Network::new();
+    let certified = network.node.chain(11, &[(11, "11.bin")]);
+    network.servers.describe(certified);
+    // This address reaches the same local server, but does not count as loopback.
+    let url = network.servers.url.replace("127.0.0.1", "0.0.0.0");
+    network.chain = format!("--network testnet --sui-rpc {url}");
+
+    let words = ["cannot be a proof", "certified another"];
+    network.bootstrap(WRONG_PEERS).refused(1, &words);
+    network.bootstrap(RIGHT_PEERS).exits(0);
+
+    network.paste_hashes(&["wrong.bin", "wrong.bin"]);
+    let words = ["2 of the reference's 2 values"];
+    network.bootstrap(RIGHT_PEERS).refused(1, &words);
 }
 
 #[test]
@@ -185,7 +279,7 @@ fn votes_that_leave_a_quorum_or_the_lead_prevent_neither_agreement_nor_a_repair(
 fn reference_prevents_a_repair_if_at_least_two_lines_and_most_lines_contradict_it() {
     let network = Network::new();
     network.paste_hashes(&["11.bin", "wrong.bin", "11.bin"]);
-    let cause = "2 of the reference's 3 lines for epoch 11 have another snapshot";
+    let cause = "2 of the reference's 3 values for epoch 11 have another snapshot";
 
     assert_no_repair(&network.is("differs", WRONG_PEERS), cause);
     let dry_run = network.bootstrap(&format!("{WRONG_PEERS} --dry-run"));
@@ -203,6 +297,39 @@ fn reference_prevents_a_repair_if_at_least_two_lines_and_most_lines_contradict_i
 }
 
 #[test]
+fn reference_counts_each_equal_column_of_a_line_as_an_operator() {
+    let network = Network::new();
+    let [a, b] = ["11.bin", "wrong.bin"].map(|file| network.node.sha256(file));
+    network
+        .node
+        .write(REFERENCE, format!("11,{a},{a},{a},{b},{b}\n"));
+    let cause = "3 of the reference's 5 values for epoch 11 have another snapshot";
+
+    assert_no_repair(&network.is("differs", WRONG_PEERS), cause);
+    network.bootstrap(WRONG_PEERS).refused(1, &[cause]);
+    let repair = network.bootstrap(RIGHT_PEERS).exits(0);
+    assert_eq!(count_warnings_about_lines(&repair), 1, "{repair:?}");
+}
+
+#[test]
+fn reference_counts_different_hashes_in_one_line_as_one_operator() {
+    let network = Network::new();
+    let node = &network.node;
+    let wrong = format!(
+        "11 {} {}\n",
+        node.sha256("wrong.bin"),
+        node.content("wrong.bin")
+    );
+    node.write(REFERENCE, &wrong);
+    network.bootstrap(RIGHT_PEERS).exits(0);
+
+    let right = format!("11 {}\n", node.sha256("11.bin"));
+    node.write(REFERENCE, wrong + &right.repeat(2));
+    let words = ["2 of the reference's 3 values"];
+    network.bootstrap(WRONG_PEERS).refused(1, &words);
+}
+
+#[test]
 fn reference_with_blob_ids_prevents_even_the_dry_run() {
     let network = Network::new();
     let line = format!("11 {}\n", network.node.blob_id("11.bin", 10));
@@ -210,7 +337,7 @@ fn reference_with_blob_ids_prevents_even_the_dry_run() {
 
     network
         .bootstrap(&format!("{WRONG_PEERS} --dry-run"))
-        .refused(1, &["2 of the reference's 2 lines"]);
+        .refused(1, &["2 of the reference's 2 values"]);
 }
 
 #[test]
@@ -278,11 +405,14 @@ fn reference_is_no_evidence_if_everyone_can_write_it_or_the_epoch_is_certified()
 }
 
 #[test]
-fn reference_with_sha256_lines_is_no_evidence_against_the_peers_of_a_node_with_only_checkpoints() {
+fn reference_with_sha256_lines_is_no_evidence_against_the_peers_of_a_node_without_a_cursor() {
     let host = Host::new(2);
     host.unpack("healthy", "db");
-    host.take_checkpoint(CHECKPOINT);
-    host.write_boundary(CHECKPOINT, 2);
+    host.run("restore peer.bin --db rows").exits(0);
+    host.run("create rows --epoch 6 --format-version 2 -o own.bin")
+        .exits(0);
+    fs::create_dir(host.path(host.snapshots)).expect("created");
+    fs::rename(host.path("own.bin"), host.path(SNAPSHOT)).expect("moved");
     let sha256 = run(Command::new("sha256sum").arg(host.path("peer.bin"))).text();
     let line = format!("6 {}\n", &sha256[..64]);
     fs::write(host.path(REFERENCE), line.repeat(2)).expect("written");

@@ -55,6 +55,12 @@ pub(in crate::cmd::status) struct SavedEpoch {
 }
 
 impl SavedEpoch {
+    /// Whether the record is from the file with this `stamp`, and has the hashes that other nodes
+    /// report for it, including a blob ID for each of `shards`.
+    fn is_current(&self, stamp: &str, shards: &BTreeSet<ShardCount>) -> bool {
+        self.stamp == stamp && has_blob_ids(&self.record, shards) && !self.record.lacks_sha256()
+    }
+
     /// Takes the results that are still valid from the `old` entry of the same epoch.
     fn inherit_from(&mut self, old: Self) {
         // These do not depend on the node's file.
@@ -101,8 +107,7 @@ impl Node {
         };
         let stamp = stamp_of(path)?;
         if let Some(saved) = self.saved.get_mut(&epoch)
-            && saved.stamp == stamp
-            && has_blob_ids(&saved.record, shards)
+            && saved.is_current(&stamp, shards)
             && !saved.record.lacks_logged_digest()
         {
             if saved.restored != self.restored {
@@ -191,8 +196,7 @@ impl Node {
         };
         let stamp = stamp_of(&path)?;
         let earlier = self.saved.get(&restore.epoch);
-        if earlier.is_some_and(|saved| saved.stamp == stamp && has_blob_ids(&saved.record, shards))
-        {
+        if earlier.is_some_and(|saved| saved.is_current(&stamp, shards)) {
             return Ok(Some(path));
         }
 

@@ -1,13 +1,16 @@
 //! The answers are refused if other evidence contradicts them, or if they refute the node's marks.
 
+use std::process::Command;
+
 use serde_json::json;
 
 use super::{FILE, REPAIR, assert_refused, assert_restored, flip_a_bit, host, marks, output};
-use super::{write, write_changed};
+use super::{answer_for, write, write_changed};
 use crate::db_tool::mark;
-use crate::support::contents;
+use crate::status::reference_values::cursor_options;
 use crate::support::real_node::Host;
 use crate::support::stand_in::StandIn;
+use crate::support::{contents, run};
 
 /// Makes both answers have `marks`.
 fn answer_with_marks(host: &Host, marks: &[snapshot_format::InvalidBlob]) {
@@ -33,6 +36,9 @@ fn answers_that_are_outvoted_on_chain_are_refused_with_a_way_that_needs_no_store
 
     let words = [FILE, "have voted on chain", "invalid-blobs FIRST SECOND"];
     assert_refused(&host, &chain, 1, &words);
+    // This address reaches the same local server, but does not count as loopback.
+    let forgeable_chain = chain.replace("127.0.0.1", "0.0.0.0");
+    assert_refused(&host, &forgeable_chain, 1, &words);
 
     servers.describe(chain_with_votes_for(FILE));
     host.run(&format!("{REPAIR} {chain}")).exits(0);
@@ -44,10 +50,28 @@ fn answers_that_two_lines_of_the_reference_contradict_are_refused() {
     let line = format!("6 {}\n", "ab".repeat(32));
     write(&host, "blob-snapshot-reference", line.repeat(2));
     host.run(REPAIR)
-        .refused(1, &[FILE, "2 of the reference's 2 lines", "put #"]);
+        .refused(1, &[FILE, "2 of the reference's 2 values", "put #"]);
 
     // Without a configuration, there is no default reference.
     assert_restored(&host);
+}
+
+#[test]
+fn answers_without_an_event_cursor_are_judged_with_the_given_one() {
+    let host = host(2);
+    let sha256 = run(Command::new("sha256sum").arg(host.path(FILE))).text();
+    let line = format!("6 {}\n", &sha256[..64]);
+    write(&host, "blob-snapshot-reference", line.repeat(2));
+    host.run(&format!("restore {FILE} --db rows")).exits(0);
+    let create = "create rows --epoch 6 --format-version 2 --force";
+    host.run(&format!("{create} -o {FILE}")).exits(0);
+    answer_for(&host, FILE, 6);
+
+    host.run(&format!("{REPAIR} {}", cursor_options(1)))
+        .refused(1, &[FILE, "2 of the reference's 2 values"]);
+    let repair = host.run(&format!("{REPAIR} {}", cursor_options(0)));
+    let stderr = repair.exits(0).stderr;
+    assert!(!stderr.contains("reference"), "{stderr}");
 }
 
 #[test]
