@@ -64,6 +64,15 @@ impl Advice {
         self
     }
 
+    /// Like [`Self::and`], but the `step` is also shown if a terminal has its own text.
+    #[cfg(feature = "database")]
+    pub(crate) fn push_last(&mut self, step: &str) {
+        self.steps.extend(Self::from(step).steps);
+        if let Some(on_terminal) = &mut self.on_terminal {
+            on_terminal.steps.safe.push(step.to_owned());
+        }
+    }
+
     /// Removes the steps that suggest `--option`. Use this if the command accepts the option, but
     /// the option would not help.
     #[cfg(feature = "database")]
