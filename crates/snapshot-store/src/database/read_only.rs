@@ -116,7 +116,7 @@ impl ReadOnlyDb {
             Logs::Extract(extract) => options.set_wal_dir(extract.path()),
         }
         Ok(Self {
-            db: open(dir, options)?,
+            db: open(dir, options).map_err(|error| error.with_real_files(dir, path))?,
             _links: links,
         })
     }
