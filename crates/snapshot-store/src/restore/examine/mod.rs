@@ -5,8 +5,10 @@
 //! [`sample`] samples its blobs, and [`startup`] opens the SST files that a node needs in order to
 //! start. [`stale`] finds the node's own snapshots that the restore makes stale.
 //!
-//! [`condition`] and [`diagnosis`] tell a caller whether a database needs a repair, and which one.
+//! [`condition`], [`aggregate`] and [`diagnosis`] tell a caller whether a database needs a repair,
+//! and which one.
 
+mod aggregate;
 pub(super) mod blobs;
 pub(super) mod condition;
 pub(super) mod diagnosis;
