@@ -5,6 +5,7 @@ mod marks_of_peers;
 mod own_marks;
 mod own_snapshot;
 pub(crate) mod peers;
+mod running_node;
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,5 +1,5 @@
-//! Without peers or a certification, a repair uses the node's own snapshot, if the default
-//! reference confirms it.
+//! If there is nothing to download, `bootstrap` uses the node's own snapshot, if the chain or the
+//! default reference confirms it.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -19,7 +19,10 @@ const REFERENCE: &str = "blob-snapshot-reference";
 
 const OBJECTS: &str = "per_object_blob_info";
 const AGGREGATE: &str = "aggregate_blob_info";
-const TESTNET: &str = "0x6c2547cbbc38025cf3adac45f63cb0a8d12ecf777cdc75a4971612bf97fdf6af";
+/// The system object of a private network, which has no public aggregator.
+const NETWORK: &str = "abababababababababababababababababababababababababababababababab";
+/// A peer that refuses connections.
+const PEER_DOWN: &str = "http://127.0.0.1:1/peer";
 
 /// A healthy node without peers, on a chain of 10 shards that has certified nothing. `right.bin` is
 /// a copy of its snapshot, and `wrong.bin` has one other bit.
@@ -44,7 +47,7 @@ impl LoneNode {
 
         let chain = StandIn::start(&host.path(""), json!({}));
         let config = format!(
-            "storage_path: {}db\nsui:\n  rpc: {}\n  system_object: {TESTNET}\n",
+            "storage_path: {}db\nsui:\n  rpc: {}\n  system_object: 0x{NETWORK}\n",
             host.prefix(),
             chain.url
         );
@@ -65,11 +68,18 @@ impl LoneNode {
 
     /// Resets the chain, and overrides its top-level keys with `changes`.
     fn set_chain(&self, changes: &Value) {
-        let mut chain = json!({ "epoch": 6, "shards": [10], "certified": [] });
+        let mut chain =
+            json!({ "system_object": NETWORK, "epoch": 6, "shards": [10], "certified": [] });
         for (key, value) in changes.as_object().expect("an object") {
             chain[key] = value.clone();
         }
         self.chain.describe(chain);
+    }
+
+    /// Lets the chain certify `file` for `epoch`.
+    fn certify(&self, epoch: u32, file: &str) {
+        let snapshot = json!({ "epoch": epoch, "blob_id": self.blob_id(file), "end_epoch": 59 });
+        self.set_chain(&json!({ "certified": [snapshot] }));
     }
 
     /// Replaces the reference by one line of epoch 6 for each of the `values`.
@@ -106,26 +116,25 @@ impl LoneNode {
 
     /// Asserts that the repair fails for this `cause`, and changes nothing.
     #[track_caller]
-    fn assert_refused(&self, options: &str, cause: &str) {
+    fn assert_refused(&self, options: &str, cause: &str) -> Outcome {
         let before = contents(&self.host.path("db"));
         let outcome = self.host.run(format!("{REPAIR} {options}").trim_end());
         assert_ne!(outcome.code, Some(0), "{outcome:?}");
         assert!(outcome.stderr.contains(cause), "{outcome:?}");
         assert!(contents(&self.host.path("db")) == before);
         assert!(self.host.path(SNAPSHOT).is_file());
+        outcome
     }
 
-    /// Like [`Self::assert_refused`], and `status` must ask for answers before the stop.
+    /// Like [`Self::assert_refused`], and the dry run that `status` prints must ask for answers.
     #[track_caller]
     fn assert_needs_answers(&self, cause: &str) {
         self.assert_refused("", cause);
-        let hints = self.hints("");
-        let (before_stop, _) = hints.split_once("stop the node").expect(&hints);
-        assert!(
-            before_stop.contains("first get two operators' answers"),
-            "{hints}"
-        );
-        assert!(suggested_repair(&hints).contains("--answers"), "{hints}");
+        let dry_run = self.host.run(&suggested_repair(&self.hints("")));
+        assert_ne!(dry_run.code, Some(0), "{dry_run:?}");
+        for words in [cause, "get two operators' answers"] {
+            assert!(dry_run.stderr.contains(words), "{dry_run:?}");
+        }
     }
 
     #[track_caller]
@@ -210,10 +219,6 @@ fn own_snapshot_is_not_used_unless_two_lines_confirm_its_bytes_and_none_contradi
     for (values, cause) in references {
         node.paste(values);
         node.assert_needs_answers(cause);
-        // One more line may spare the operator the answers.
-        let hints = node.hints("");
-        let (_, reason) = hints.split_once("the node's snapshot yet").expect(&hints);
-        assert!(reason.contains(cause), "{hints}");
     }
 
     node.paste(&[&right, &right]);
@@ -229,9 +234,9 @@ fn own_snapshot_is_confirmed_only_by_the_protected_default_reference() {
     node.assert_needs_answers("chmod o-w");
 
     fs::rename(reference, node.host.path("other")).expect("renamed");
-    node.assert_needs_answers("get two operators' answers");
-    let hints = node.hints("--reference other");
-    assert!(suggested_repair(&hints).contains("--answers"), "{hints}");
+    let dry_run = suggested_repair(&node.hints("--reference other"));
+    let cause = "blob-snapshot-reference has 0 of the 2 lines";
+    node.host.run(&dry_run).refused(3, &[cause]);
 }
 
 #[test]
@@ -246,15 +251,85 @@ fn own_snapshot_is_not_used_if_the_chain_objects_or_cannot_be_read() {
     node.set_chain(&json!({ "fail": 7 }));
     node.assert_refused("", &node.chain.url);
 
-    let certified = json!([{ "epoch": 5, "blob_id": wrong, "end_epoch": 58 }]);
-    node.set_chain(&json!({ "certified": certified }));
-    node.assert_refused("--from store", "store");
+    // A certified snapshot that has a mirror comes first, even if that mirror fails.
+    node.certify(5, "wrong.bin");
+    node.assert_refused(
+        "--from store",
+        "no usable snapshot: epoch 5: it could not be fetched",
+    );
 }
 
 #[test]
-fn own_snapshot_is_not_used_if_an_option_chooses_another_source_or_epoch() {
+fn own_snapshot_is_used_if_a_peer_is_down_unless_another_peer_lists_another_snapshot() {
+    let node = LoneNode::with_corrupt_objects(2);
+    fs::create_dir(node.host.path("wrong-peer")).expect("created");
+    node.host.run("publish wrong.bin --to wrong-peer").exits(0);
+    node.host.run("publish right.bin --to store").exits(0);
+
+    let cause = "the peer wrong-peer lists another snapshot";
+    node.assert_refused(&format!("--peer wrong-peer --peer {PEER_DOWN}"), cause)
+        .refused(1, &["if you pass --answers, omit --peer and --from"]);
+
+    let line = format!("{REPAIR} --peer store --peer {PEER_DOWN} --json");
+    let outcome = node.host.run(&line).exits(0);
+    assert_eq!(outcome.json()["restore"]["proven_by"], "reference");
+    assert!(
+        outcome.stderr.contains("more than half of the peers"),
+        "{outcome:?}"
+    );
+    node.assert_repaired(&outcome);
+}
+
+#[test]
+fn own_snapshot_does_not_ask_a_failed_full_node_again() {
+    let node = LoneNode::with_corrupt_objects(2);
+    node.set_chain(&json!({ "fail": 7 }));
+    node.host.run("publish right.bin --to store").exits(0);
+    let peers = format!("--peer store --peer {PEER_DOWN}");
+    let refusal = node.assert_refused(&peers, "no trusted full node has answered");
+    let stderr = refusal.exits(1).stderr;
+    assert_eq!(stderr.matches(&node.chain.url).count(), 1, "{stderr}");
+}
+
+#[test]
+fn own_snapshot_is_confirmed_by_a_certification_that_has_no_mirror() {
+    let node = LoneNode::with_corrupt_objects(2);
+    node.certify(6, "wrong.bin");
+    node.assert_refused("", "the chain has certified another snapshot");
+
+    // The reference does not count in a certified epoch, even if it cannot be read.
+    node.paste(&["mistyped"]);
+    node.certify(6, "right.bin");
+    let outcome = node.host.run(&format!("{REPAIR} --json")).exits(0);
+    assert_eq!(outcome.json()["restore"]["proven_by"], "chain");
+    node.paste(&[]);
+    node.assert_repaired(&outcome);
+}
+
+#[test]
+fn own_snapshot_rebuilds_a_lost_database_only_in_format_version_2() {
+    for version in [1, 2] {
+        let node = LoneNode::new(version);
+        fs::remove_dir_all(node.host.path("db")).expect("removed");
+        node.host.copy_snapshot_to(SNAPSHOT);
+
+        let outcome = node.host.run("bootstrap --config node.yaml");
+        if version == 1 {
+            outcome.refused(3, &["a new database would lack the marks"]);
+            assert!(!node.host.path("db/CURRENT").exists());
+        } else {
+            node.assert_repaired(&outcome.exits(0));
+        }
+    }
+}
+
+#[test]
+fn own_snapshot_is_not_used_if_an_option_chooses_another_proof_or_epoch() {
     let node = LoneNode::with_corrupt_objects(1);
-    node.assert_refused("--peer store", "store");
+    node.assert_refused(
+        "--peer store --epoch 6",
+        "no requested epoch has a snapshot that more than half of the peers list",
+    );
     for options in ["--certified", "--epoch 5", "--min-epoch 7"] {
         node.assert_refused(options, "no certified snapshot");
     }
@@ -322,9 +397,9 @@ fn repair_does_not_call_marks_complete_if_their_table_was_dropped_with_the_objec
 fn repair_that_status_prints_for_a_damaged_or_lost_database_keeps_the_mirrors() {
     let node = LoneNode::with_corrupt_objects(2);
     let from = format!("--from {}", node.chain.aggregator);
-    // `--answers` takes no mirror.
     node.paste(&[]);
-    assert!(!suggested_repair(&node.hints(&from)).contains("--from"));
+    let without_source = node.host.run(&suggested_repair(&node.hints(&from)));
+    without_source.refused(3, &["if you pass --answers, omit --peer and --from"]);
 
     let blob_id = node.blob_id("right.bin");
     node.set_chain(&json!({

@@ -348,3 +348,27 @@ fn status_fails_if_it_cannot_tell_whether_a_killed_restore_has_renamed_snapshots
     assert!(outcome.stderr.contains("Input/output error"), "{outcome:?}");
     assert!(host.run(line).exits(0).text().contains("agrees"));
 }
+
+#[test]
+fn status_does_not_call_a_failed_stat_of_an_sst_file_damage() {
+    if !can_trace_or_skip() {
+        return;
+    }
+    let host = host_with_database();
+    host.copy_snapshot_to(SNAPSHOT);
+    // Opening the database moves its rows from the WAL to SST files.
+    drop(host.open("db"));
+    let manifest = snapshot_store::wal::read_manifest(&host.path("db")).expect("a manifest");
+    let aggregate = manifest
+        .family("aggregate_blob_info")
+        .expect("a column family");
+    let number = aggregate.tables.keys().next().expect("a file");
+
+    // RocksDB uses this call, and reports its failure as corruption. Rust uses `statx`.
+    let line = "status --config node.yaml --state state --n-shards 10 --textfile node.prom";
+    let file = format!("db/{number:06}.sst");
+    run_with_error(&host, line, &file, "newfstatat", "1+")
+        .refused(3, &["Corruption: Can't access"]);
+    let metrics = fs::read_to_string(host.path("node.prom")).expect("a textfile");
+    assert!(!metrics.contains("blob_snapshot_damaged 1"), "{metrics}");
+}
