@@ -69,14 +69,15 @@ fn dry_run_on_a_running_node_finds_a_snapshot_and_changes_no_file() {
 #[test]
 fn dry_run_on_a_running_node_downloads_no_snapshot() {
     let mut host = damaged_node();
-    // Only a download can find a corrupt byte at the end of the file.
+    // The search reads the two ends of the file. Only a download finds a corrupt byte between them.
     let mut files = files_below(&host.path("peer")).into_iter();
     let size = host.path("peer.bin").metadata().expect("it exists").len();
     let (published, _) = files
         .find(|(_, (length, _))| *length == size)
         .expect("the snapshot");
     let mut bytes = fs::read(&published).expect("read");
-    *bytes.last_mut().expect("not empty") ^= 1;
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
     fs::write(published, bytes).expect("written");
 
     let dry_run = format!("{DRY_RUN} --peer peer");

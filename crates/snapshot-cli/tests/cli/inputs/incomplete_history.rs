@@ -120,7 +120,14 @@ fn bootstrap_reports_that_a_running_node_missed_old_events() {
 
     host.unpack("incomplete-history-restarted", "panicking");
     let _node = host.open("panicking");
-    if_absent("panicking").refused(3, &[CAUSE, "stop the node", "--replace-tables"]);
+    if_absent("panicking").refused(
+        3,
+        &[
+            CAUSE,
+            "--replace-tables",
+            "stop it only when that dry run says so",
+        ],
+    );
 
     host.unpack("healthy", "db");
     let node = host.open("db");
