@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
 
+use snapshot_format::Epoch;
+
 use crate::inputs::node_state::corrupt_first_blocks;
 use crate::support::real_node::{Host, SNAPSHOT};
 use crate::support::{cleaned, names, run, words};
@@ -68,22 +70,21 @@ fn dry_run_on_a_running_node_finds_a_snapshot_and_changes_no_file() {
 
 #[test]
 fn dry_run_on_a_running_node_downloads_no_snapshot() {
-    let mut host = damaged_node();
-    // The search reads the two ends of the file. Only a download finds a corrupt byte between them.
-    let mut files = files_below(&host.path("peer")).into_iter();
-    let size = host.path("peer.bin").metadata().expect("it exists").len();
-    let (published, _) = files
-        .find(|(_, (length, _))| *length == size)
-        .expect("the snapshot");
-    let mut bytes = fs::read(&published).expect("read");
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
-    fs::write(published, bytes).expect("written");
+    let host = damaged_node();
+    let mut snapshot = test_support::rows::snapshot(Epoch(6), 1000);
+    fs::write(host.path("large.bin"), &snapshot).expect("written");
+    host.run("publish large.bin --to store").exits(0);
 
-    let dry_run = format!("{DRY_RUN} --peer peer");
-    host.run(&dry_run).refused(3, &[STOP]);
-    host.running = None;
-    host.run(&dry_run.replace(" --dry-run", ""))
+    // Only a download finds a corrupt byte far behind the header.
+    let mut files = files_below(&host.path("store")).into_iter();
+    let published = files.find(|(_, (size, _))| *size == snapshot.len() as u64);
+    let (published, _) = published.expect("the snapshot");
+    *snapshot.last_mut().expect("not empty") ^= 1;
+    fs::write(published, snapshot).expect("written");
+
+    host.run(&format!("{DRY_RUN} --peer store"))
+        .refused(3, &[STOP]);
+    host.run("fetch --peer store -o fetched.bin")
         .refused(1, &["it sent wrong bytes"]);
 }
 
