@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use serde_json::{Value, json};
 use snapshot_format::BlobId;
+use test_support::fast_clock;
 
 use super::Node;
 use crate::scripted::{Scripted, file};
@@ -49,6 +50,10 @@ fn status_probes_no_more_epochs_than_fetch_tries() {
 
 #[test]
 fn status_probes_few_epochs_although_the_reference_contradicts_all_of_them() {
+    if fast_clock::ran_in_child() {
+        return;
+    }
+
     let node = Node::new();
     node.has(11, "wrong.bin");
     for peer in ["b", "c"] {
