@@ -6,40 +6,54 @@
 
 use std::path::Path;
 
+use snapshot_file::filesystem::is_io_failure;
 use snapshot_file::naming::invalid_blobs_path;
 use snapshot_format::{Epoch, InvalidBlobs};
 use snapshot_store::restore::last_restore;
 
 use super::own_snapshot::OwnSnapshot;
 use super::{Reporter, Request};
-use crate::error::Result;
+use crate::error::{CliError, FailureKind, Result};
 use crate::input::{NodeDatabase, node_rows, read_list};
 use crate::interrupt::causing_signal;
 use crate::output::one_line;
 
 /// The complete list next to the `own` snapshot of `epoch`, with the node's marks at that boundary.
 /// A later restore of `db` outdates the list, because it may have removed a false mark.
+///
+/// So this repair is the list's only chance, and a failure to read it is an error.
 pub(super) fn list_of_hook(
     db: &Path,
     own: &OwnSnapshot,
     epoch: Epoch,
     reporter: Reporter<'_>,
-) -> Option<InvalidBlobs> {
+) -> Result<Option<InvalidBlobs>> {
     let path = invalid_blobs_path(&own.path);
     let is_absent = path.try_exists().is_ok_and(|exists| !exists);
-    let is_current =
-        last_restore(db).is_ok_and(|last| last.is_none_or(|restore| restore.precedes(epoch)));
-    if is_absent || !is_current {
-        return None;
+    if is_absent || !is_newer_than_last_restore(db, epoch)? {
+        return Ok(None);
     }
 
     match read_list(&path) {
-        Ok(list) => (list.epoch() == epoch && list.is_complete()).then_some(list),
-        Err(error) => {
+        Ok(list) => Ok((list.epoch() == epoch && list.is_complete()).then_some(list)),
+        Err(error) if error.is_unsound => {
             let cause = one_line(&error);
             reporter.warn(format_args!("the hook's list is not used: {cause}"));
-            None
+            Ok(None)
         }
+        Err(error) => Err(error.advise("try again, or move that list away to repair without it")),
+    }
+}
+
+/// Whether the node is known to have written its files of `epoch` after any restore of `db`.
+fn is_newer_than_last_restore(db: &Path, epoch: Epoch) -> Result<bool> {
+    match last_restore(db) {
+        Ok(last) => Ok(last.is_none_or(|restore| restore.precedes(epoch))),
+        Err(error) if is_io_failure(&error) => {
+            Err(CliError::new(FailureKind::Database, error).context(db.display()))
+        }
+        // A corrupt record must not prevent the repair that replaces it.
+        Err(_) => Ok(false),
     }
 }
 

@@ -2,6 +2,7 @@
 //! else says if they may be incomplete.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::process::Command;
 
 use node_tables::{ColumnFamily, NODE_STATUS_FAMILY, NODE_STATUS_KEY, NodeStatus};
@@ -10,7 +11,7 @@ use snapshot_format::{Epoch, InvalidBlobs};
 use crate::inputs::node_state::corrupt_first_blocks;
 use crate::status::contradictions::lose_object;
 use crate::support::real_node::{Host, SNAPSHOT};
-use crate::support::{Outcome, run};
+use crate::support::{Outcome, contents, run};
 
 const REPAIR: &str = "bootstrap --config node.yaml --replace-tables --n-shards 10";
 const HOOK_LIST: &str = "db/blob_info_snapshots/snapshot_epoch_6.invalid-blobs";
@@ -102,6 +103,17 @@ fn own_repair_doubts_the_marks_of_tables_that_have_lost_rows_unless_a_list_is_us
     let corrupt_list = "the hook's list is not used";
     assert!(repair.stderr.contains(corrupt_list), "{repair:?}");
     assert_doubts_marks(&host, &repair);
+}
+
+#[test]
+fn own_repair_changes_nothing_if_the_list_of_the_hook_cannot_be_read() {
+    let (host, _) = confirmed_node();
+    symlink(host.path(HOOK_LIST), host.path(HOOK_LIST)).expect("a loop");
+    let before = contents(&host.path("db"));
+
+    host.run(REPAIR)
+        .refused(3, &[HOOK_LIST, "move that list away"]);
+    assert!(contents(&host.path("db")) == before);
 }
 
 #[test]
