@@ -281,6 +281,15 @@ fn own_snapshot_is_used_if_a_peer_is_down_unless_another_peer_lists_another_snap
 }
 
 #[test]
+fn own_snapshot_suggests_the_answers_for_its_marks_in_place_of_the_peers() {
+    let node = LoneNode::with_corrupt_objects(1);
+    let line = format!("{REPAIR} --peer {PEER_DOWN}");
+    let next_step = suggested_repair(&node.host.run(&line).exits(0).text());
+    let expected = "bootstrap --config node.yaml --replace-tables --answers ANSWERS";
+    assert_eq!(next_step, expected);
+}
+
+#[test]
 fn own_snapshot_does_not_ask_a_failed_full_node_again() {
     let node = LoneNode::with_corrupt_objects(2);
     node.set_chain(&json!({ "fail": 7 }));
