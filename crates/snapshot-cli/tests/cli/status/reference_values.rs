@@ -10,6 +10,7 @@ use std::process::Command;
 use serde_json::Value;
 use snapshot_file::SnapshotReader;
 
+use self::Hash::{BlobId, Content, FileDigest, Other, Sha256};
 use crate::support::real_node::{CHECKPOINT, Host, SNAPSHOT, real_fixture};
 use crate::support::{Outcome, run};
 
@@ -55,17 +56,17 @@ enum Installed {
 /// a node that was restored from it, the repair from the own file, and the downloads.
 #[rustfmt::skip]
 const TABLE: [(Hash, &str, &str, OwnFile, Installed); 11] = [
-    (Hash::Sha256(COUNTED),       "agrees",  "pending", OwnFile::Confirmed,   Installed::All),
-    (Hash::BlobId(COUNTED),       "agrees",  "pending", OwnFile::Confirmed,   Installed::All),
-    (Hash::Content(COUNTED),      "agrees",  "pending", OwnFile::Unconfirmed, Installed::All),
-    (Hash::FileDigest(SEALED),    "agrees",  "pending", OwnFile::Unconfirmed, Installed::WithCursor),
-    (Hash::Sha256(VERSION_1),     "differs", "pending", OwnFile::Refused,     Installed::All),
-    (Hash::FileDigest(VERSION_1), "differs", "pending", OwnFile::Refused,     Installed::All),
-    (Hash::Content(VERSION_1),    "differs", "pending", OwnFile::Refused,     Installed::None),
-    (Hash::BlobId(VERSION_1),     "differs", "pending", OwnFile::Refused,     Installed::None),
-    (Hash::Sha256(SEALED),        "differs", "differs", OwnFile::Refused,     Installed::OnlySealed),
-    (Hash::BlobId(SEALED),        "differs", "differs", OwnFile::Refused,     Installed::OnlySealed),
-    (Hash::Other,                 "differs", "differs", OwnFile::Refused,     Installed::None),
+    (Sha256(COUNTED),       "agrees",  "pending", OwnFile::Confirmed,   Installed::All),
+    (BlobId(COUNTED),       "agrees",  "pending", OwnFile::Confirmed,   Installed::All),
+    (Content(COUNTED),      "agrees",  "pending", OwnFile::Unconfirmed, Installed::All),
+    (FileDigest(SEALED),    "agrees",  "pending", OwnFile::Unconfirmed, Installed::WithCursor),
+    (Sha256(VERSION_1),     "differs", "pending", OwnFile::Refused,     Installed::All),
+    (FileDigest(VERSION_1), "differs", "pending", OwnFile::Refused,     Installed::All),
+    (Content(VERSION_1),    "differs", "pending", OwnFile::Refused,     Installed::None),
+    (BlobId(VERSION_1),     "differs", "pending", OwnFile::Refused,     Installed::None),
+    (Sha256(SEALED),        "differs", "differs", OwnFile::Refused,     Installed::OnlySealed),
+    (BlobId(SEALED),        "differs", "differs", OwnFile::Refused,     Installed::OnlySealed),
+    (Other,                 "differs", "differs", OwnFile::Refused,     Installed::None),
 ];
 
 impl Hash {
@@ -200,7 +201,7 @@ fn reference_refuses_a_wrong_given_cursor_and_warns_if_there_is_no_cursor_at_all
     let host = host_with_files();
     publish_without_cursor(&host);
 
-    write_two_lines(&host, &Hash::Sha256(COUNTED).on(&host));
+    write_two_lines(&host, &Sha256(COUNTED).on(&host));
     let wrong_cursor = format!("--peer cursorless {}", cursor_options(1));
     assert!(!is_installed(&host, &wrong_cursor));
 
@@ -217,7 +218,7 @@ fn node_with_checkpoint() -> Host {
     host.unpack("healthy", "db");
     host.take_checkpoint(CHECKPOINT);
     host.write_boundary(CHECKPOINT, 2);
-    write_two_lines(&host, &Hash::Sha256(COUNTED).on(&host));
+    write_two_lines(&host, &Sha256(COUNTED).on(&host));
     host
 }
 
@@ -268,7 +269,7 @@ fn sha256_does_not_differ_from_a_deleted_checkpoint_whose_old_record_lacks_it() 
 #[test]
 fn sha256_or_content_digest_that_differs_is_not_called_one_of_the_two() {
     let host = node_with_checkpoint();
-    let other = Hash::Other.on(&host);
+    let other = Other.on(&host);
     write_two_lines(&host, &other);
 
     let text = host.run(STATUS).exits(1).text();
