@@ -57,3 +57,18 @@ tests:
       - expr: count by (alertname, node) (ALERTS{alertstate="firing"})
         eval_time: 25h
         exp_samples: [{ labels: '{alertname="BlobSnapshotNotRecoverable",node="x"}', value: 1 }]
+
+  - name: a node whose status has stopped still has one alert after a week
+    interval: 1h
+    input_series:
+      - { series: 'walrus_blob_info_snapshot_serialize_duration_seconds{instance="a:9184"}', values: '1x200' }
+      - { series: 'blob_snapshot_last_run_timestamp_seconds{instance="a:9100"}', values: '0+3600x200' }
+      - { series: 'walrus_blob_info_snapshot_serialize_duration_seconds{instance="b:9184"}', values: '1x200' }
+      - { series: 'blob_snapshot_last_run_timestamp_seconds{instance="b:9100"}', values: '0+3600x10' }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 7d
+        exp_samples: [{ labels: '{alertname="BlobSnapshotStatusNotRun",instance="b:9100"}', value: 1 }]
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 8d
+        exp_samples: [{ labels: '{alertname="BlobSnapshotStatusAbsent",instance="b:9184"}', value: 1 }]
