@@ -8,7 +8,7 @@ fn answers_are_copied_so_that_only_the_nodes_user_can_read_them() {
     let host = Host::with_ten_shards(Layout::Directory);
     let script = Page::read("docs/recovery.md").script("Recover without peers", 0);
     // The test's user plays all users, so only the command shows who owns the copies.
-    assert!(script.contains("-o walrus"), "{script}");
+    assert!(script.contains("chown -R walrus:walrus"), "{script}");
 
     host.succeeds(&format!(
         "mkdir mail; cd mail; touch protocol.key\n{script}"

@@ -58,7 +58,7 @@ fn commands_on_the_operations_page_of_the_manual_work() {
     play("docs/operations.md", Layout::sample(), |page, layout| {
         let host = &Host::new(layout);
         page.skip("Install", 0, "apt install", DIST);
-        host.succeeds("echo true > blob-snapshot-0.19.0-x86_64-linux");
+        host.succeeds("echo true > blob-snapshot-0.20.0-x86_64-linux");
         page.run(host, "Install", 1);
         host.succeeds("test -x /usr/local/bin/blob-snapshot");
 
@@ -82,9 +82,8 @@ fn commands_on_the_operations_page_of_the_manual_work() {
         host.become_like_mainnet();
         page.run(host, "Check your node", 1);
         host.succeeds("rm config/blob-snapshot-peers");
-        page.run(host, "The reference file", 0);
         host.succeeds(
-            "grep -A1 '^epoch,' $REPOSITORY/docs/operations.md > reference
+            "grep -A1 '^epoch,' $REPOSITORY/docs/reference-file.md > reference
             blob-snapshot status --reference reference | grep agrees",
         );
         page.skip(
