@@ -11,23 +11,36 @@ use crate::support::{
 /// The file that marks a database in which an interrupted restore left tables without their rows.
 const UNFINISHED: &str = "RESTORE-UNFINISHED";
 
-/// What the directory of each commit has, with a copy that nothing else uses.
-fn stored() -> Vec<(String, TempDir)> {
-    let root = test_support::golden::path("stored");
-    let copy = |commit: &String| {
-        let dir = temp_dir();
-        for name in names(&root.join(commit)) {
-            let path = root.join(commit).join(&name);
-            match name.strip_suffix(".tar.zst") {
-                Some(name) => test_support::unpack(&path, &dir.path().join(name)),
-                None => _ = fs::copy(&path, dir.path().join(name)).expect("copied"),
+/// The commits whose files are recorded.
+fn commits() -> Vec<String> {
+    names(&test_support::golden::path("stored"))
+}
+
+/// A copy of the files that `commit` has stored, which nothing else uses. Of its archives, only
+/// those whose names begin with one of `archives` are unpacked.
+fn stored_by(commit: &str, archives: &[&str]) -> TempDir {
+    let recorded = test_support::golden::path("stored").join(commit);
+    let dir = temp_dir();
+    for name in names(&recorded) {
+        let path = recorded.join(&name);
+        match name.strip_suffix(".tar.zst") {
+            Some(name) if archives.iter().any(|begin| name.starts_with(begin)) => {
+                test_support::unpack(&path, &dir.path().join(name));
             }
+            Some(_) => {}
+            None => _ = fs::copy(&path, dir.path().join(name)).expect("copied"),
         }
-        dir
+    }
+    dir
+}
+
+/// The result of [`stored_by`] for each commit.
+fn stored(archives: &[&str]) -> Vec<(String, TempDir)> {
+    let copy = |commit: String| {
+        let dir = stored_by(&commit, archives);
+        (commit, dir)
     };
-    let commits = names(&root);
-    let copies: Vec<TempDir> = commits.iter().map(copy).collect();
-    commits.into_iter().zip(copies).collect()
+    commits().into_iter().map(copy).collect()
 }
 
 /// The content digest of a file or database.
@@ -51,7 +64,7 @@ fn directories<'a>(all: &'a [(String, TempDir)], begin: &str) -> Vec<(&'a str, P
 
 #[test]
 fn snapshots_and_chunks_written_by_earlier_releases_are_still_readable() {
-    for (commit, dir) in stored() {
+    for (commit, dir) in stored(&[]) {
         for file in ["sealed.bin", "counted.bin"] {
             let path = dir.path().join(file);
             run(blob_snapshot().arg("verify").arg(&path)).exits(0);
@@ -71,7 +84,7 @@ fn snapshots_and_chunks_written_by_earlier_releases_are_still_readable() {
 #[test]
 fn checkpoints_taken_by_earlier_releases_are_read_with_their_event_cursor() {
     // No directory of the hook was recorded for release 0.4.0.
-    let mut releases = stored();
+    let mut releases = stored(&["checkpoint"]);
     releases.retain(|(commit, _)| commit != "2cb26754");
     for (commit, dir) in directories(&releases, "checkpoint") {
         let checkpoint = dir.join("checkpoint_epoch_11");
@@ -91,7 +104,7 @@ fn checkpoints_taken_by_earlier_releases_are_read_with_their_event_cursor() {
 
 #[test]
 fn check_accepts_databases_restored_by_earlier_releases() {
-    for (commit, dir) in directories(&stored(), "restored") {
+    for (commit, dir) in directories(&stored(&["restored"]), "restored") {
         let db = dir.join("db");
         run(blob_snapshot()
             .arg("check")
@@ -105,7 +118,7 @@ fn check_accepts_databases_restored_by_earlier_releases() {
 #[test]
 fn commands_reject_a_database_that_an_earlier_release_left_half_restored() {
     let mut marked = 0;
-    for (commit, dir) in directories(&stored(), "interrupted") {
+    for (commit, dir) in directories(&stored(&["interrupted"]), "interrupted") {
         let db = dir.join("db");
         if !db.join(UNFINISHED).exists() {
             continue;
@@ -136,7 +149,7 @@ fn commands_reject_a_database_that_an_earlier_release_left_half_restored() {
 
 #[test]
 fn restore_completes_a_database_that_an_earlier_release_left_half_restored() {
-    for (commit, dir) in directories(&stored(), "interrupted") {
+    for (commit, dir) in directories(&stored(&["interrupted"]), "interrupted") {
         let db = dir.join("db");
         let mut restore = blob_snapshot();
         restore.arg("restore").arg(fixture("counted.bin"));
@@ -155,7 +168,7 @@ fn restore_completes_a_database_that_an_earlier_release_left_half_restored() {
 #[test]
 fn fetch_resumes_a_partial_download_left_by_an_earlier_release() {
     let mut resumed = 0;
-    for (commit, dir) in stored() {
+    for (commit, dir) in stored(&[]) {
         if !dir.path().join("fetched.bin.part").exists() {
             continue;
         }
@@ -180,21 +193,13 @@ fn fetch_resumes_a_partial_download_left_by_an_earlier_release() {
 /// The copy of the directory of `b37466a`, the first release with fingerprints, lists and stores on
 /// record.
 fn stored_documents() -> TempDir {
-    stored_by("b37466a")
-}
-
-fn stored_by(release: &str) -> TempDir {
-    let (_, dir) = stored()
-        .into_iter()
-        .find(|(commit, _)| commit == release)
-        .expect("recorded");
-    dir
+    stored_by("b37466a", &["store"])
 }
 
 /// Since release 0.11.0, a repair records in the manifest that the operator has accepted a gap.
 #[test]
 fn check_accepts_a_database_whose_corrupt_wal_was_repaired_by_an_earlier_release() {
-    let dir = stored_by("6e3fddda");
+    let dir = stored_by("6e3fddda", &["repaired-gap"]);
     command(dir.path(), "check repaired-gap/db --files").exits(0);
 
     // The record accepts only the logs that the repair left, so a changed log is reported.
@@ -259,7 +264,7 @@ fn fetch_downloads_a_snapshot_from_a_store_written_by_an_earlier_release() {
 
 #[test]
 fn bootstrap_finishes_an_interrupted_bootstrap_of_an_earlier_release() {
-    let dir = stored_by("18a0aa6a");
+    let dir = stored_by("18a0aa6a", &["bootstrap", "store"]);
     // A complete download has the name that an operator's own copy may have, so it stays.
     for (name, left) in [
         ("bootstrap-downloading", &["db"][..]),
@@ -278,7 +283,7 @@ fn bootstrap_finishes_an_interrupted_bootstrap_of_an_earlier_release() {
 
 #[test]
 fn status_remembers_a_snapshot_mismatch_recorded_by_an_earlier_release() {
-    let dir = stored_by("18a0aa6a");
+    let dir = stored_by("18a0aa6a", &["status"]);
     let path = &dir.path().canonicalize().expect("a directory");
     // The state is kept by the directory of the node's snapshots. The node has moved on to
     // epoch 12.
@@ -303,7 +308,7 @@ fn status_remembers_a_snapshot_mismatch_recorded_by_an_earlier_release() {
 
 #[test]
 fn status_remembers_a_damaged_log_recorded_by_an_earlier_release() {
-    let dir = stored_by("ba76e8a7");
+    let dir = stored_by("ba76e8a7", &["damaged-wal", "restored"]);
     let path = &dir.path().canonicalize().expect("a directory");
     let record = path.join("damaged-wal/state/damaged-wal.json");
     let text = fs::read_to_string(&record).expect("recorded");
@@ -343,7 +348,7 @@ mod release_0_3 {
             return None;
         }
 
-        let dir = stored_by(RELEASE);
+        let dir = stored_by(RELEASE, &["host", "status", "store"]);
         let db = dir.path().join("db");
         fs::rename(unpack("db_boundary_unflushed", dir.path()), &db).expect("moved");
         let snapshots = db.join("blob_info_snapshots");
@@ -366,7 +371,7 @@ mod release_0_3 {
 
     #[test]
     fn bootstrap_builds_a_database_from_a_store_written_by_an_earlier_release() {
-        let dir = stored_by(RELEASE);
+        let dir = stored_by(RELEASE, &["store"]);
         command(dir.path(), "bootstrap --peer store --db new").exits(0);
         let v2 = fixture("counted-v2.bin");
         let compare = format!("digest new {} --format-version 2", v2.display());
@@ -423,7 +428,7 @@ mod release_0_3 {
 
     #[test]
     fn status_knows_that_an_earlier_release_restored_a_database_without_its_marks() {
-        let dir = stored_by(RELEASE);
+        let dir = stored_by(RELEASE, &["restored"]);
         let db = dir.path().join("restored/db");
         let record = snapshot_file::RestoreRecord::read(&db).expect("valid");
         let record = record.expect("recorded");
@@ -469,7 +474,7 @@ mod since_release_0_4 {
 
     #[test]
     fn bootstrap_builds_a_database_from_a_store_written_by_an_earlier_release() {
-        for dir in RELEASES.map(stored_by) {
+        for dir in RELEASES.map(|release| stored_by(release, &["store"])) {
             command(dir.path(), "bootstrap --peer store --db new").exits(0);
             let compare = format!("digest new {}", fixture("counted-v2.bin").display());
             command(dir.path(), &compare).exits(0);
@@ -478,7 +483,7 @@ mod since_release_0_4 {
 
     #[test]
     fn publish_writes_the_same_catalog_as_earlier_releases_for_the_same_database() {
-        for dir in RELEASES.map(stored_by) {
+        for dir in RELEASES.map(|release| stored_by(release, &["restored", "store"])) {
             let path = dir.path();
             let config = format!(
                 "storage_path: {}/restored/db\npublic_host: node-a.example.com\n",
@@ -508,7 +513,7 @@ mod since_release_0_4 {
             ("alarm-stopped", "truncated or deleted since"),
         ];
         let releases_with_alarms = RELEASES.into_iter().skip_while(|name| *name != "dc61b392");
-        for dir in releases_with_alarms.map(stored_by) {
+        for dir in releases_with_alarms.map(|release| stored_by(release, &["alarm"])) {
             for (name, change) in alarms {
                 let path = dir.path().canonicalize().expect("a directory").join(name);
                 let config = format!("storage_path: {}/db\n", path.display());
@@ -535,7 +540,7 @@ mod since_release_0_4 {
 
     #[test]
     fn status_uses_invalid_blob_lists_saved_by_an_earlier_release_if_peers_are_down() {
-        for dir in RELEASES.map(stored_by) {
+        for dir in RELEASES.map(|release| stored_by(release, &["status"])) {
             // Like the recorded node, this database has the rows of the snapshot, but no marks.
             command(dir.path(), "restore counted.bin --db node").exits(0);
             let db = dir.path().canonicalize().expect("a directory").join("node");
