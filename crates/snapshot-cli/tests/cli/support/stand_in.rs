@@ -4,11 +4,35 @@
 //! documents its fields.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
+use std::io::{self, BufRead as _, BufReader, Read, Write as _};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 
 use serde_json::Value;
+
+/// The process that forks all stand-ins of this test binary, and the path of its socket. It ends
+/// with the test binary.
+static LAUNCHER: LazyLock<(Child, String)> = LazyLock::new(|| {
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let mut child = Command::new("python3")
+        .arg("-B")
+        .arg(package.join("tests/cli/support/stand_in_launcher.py"))
+        .arg(package.join("../../tools"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("python3 is installed");
+    let socket = first_line(child.stdout.take().expect("piped"));
+    (child, socket)
+});
+
+fn first_line(output: impl Read) -> String {
+    let line = BufReader::new(output).lines().next();
+    line.expect("the script starts").expect("a line")
+}
 
 /// The two mock servers, which stop when this value is dropped.
 pub(crate) struct StandIn {
@@ -18,7 +42,8 @@ pub(crate) struct StandIn {
     pub(crate) aggregator: String,
     /// The servers read this file again for each request.
     description_file: PathBuf,
-    child: Child,
+    /// The standard input and output of the servers' process.
+    connection: UnixStream,
 }
 
 impl StandIn {
@@ -29,26 +54,16 @@ impl StandIn {
         let (_, path) = file.keep().expect("kept");
         fs::write(&path, description.to_string()).expect("written");
 
-        let mut child = Command::new("python3")
-            .arg("-B")
-            .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/stand_in.py"))
-            .arg(&path)
-            .current_dir(dir)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("python3 is installed");
-
-        let mut line = String::new();
-        BufReader::new(child.stdout.take().expect("piped"))
-            .read_line(&mut line)
-            .expect("the URLs");
-        let (url, aggregator) = line.trim_end().split_once(' ').expect("two URLs");
+        let (_, socket) = &*LAUNCHER;
+        let mut connection = UnixStream::connect(socket).expect("the launcher listens");
+        writeln!(connection, "{}", path.display()).expect("sent");
+        let urls = first_line(&connection);
+        let (url, aggregator) = urls.split_once(' ').expect("two URLs");
         Self {
             url: url.to_owned(),
             aggregator: aggregator.to_owned(),
             description_file: path,
-            child,
+            connection,
         }
     }
 
@@ -61,7 +76,7 @@ impl StandIn {
 
 impl Drop for StandIn {
     fn drop(&mut self) {
-        drop(self.child.stdin.take());
-        self.child.wait().expect("the servers end with their input");
+        self.connection.shutdown(Shutdown::Write).expect("open");
+        io::copy(&mut self.connection, &mut io::sink()).expect("the servers end with their input");
     }
 }
