@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
 
 use crate::support::{
     Outcome, blob_snapshot, checkpoint, cleaned, fixture_bytes, names, run, temp_dir,
@@ -150,17 +151,29 @@ fn hint_tells_the_owner_of_an_unreadable_file_to_change_its_mode() {
 }
 
 /// A command that runs the binary as an unprivileged user. Root bypasses file permissions, so under
-/// root the command runs a copy of the binary in `dir` as the user `nobody`.
+/// root the command runs as the user `nobody`. If that user has no access to the build directory,
+/// `dir` gets a copy of the binary.
 pub(crate) fn as_nobody(dir: &Path) -> Command {
+    const NOBODY: [&str; 5] = ["--reuid", "65534", "--regid", "65534", "--clear-groups"];
+    static CAN_RUN_IN_PLACE: LazyLock<bool> = LazyLock::new(|| {
+        let mut probe = Command::new("setpriv");
+        run(probe.args(NOBODY).args(["test", "-x", BIN])).code == Some(0)
+    });
+
     if !rustix::process::geteuid().is_root() {
         return blob_snapshot();
     }
-    // The user `nobody` may not have access to the build directory.
-    let bin = dir.join("blob-snapshot");
-    test_support::copy_program(BIN.as_ref(), &bin);
+    let mut bin = PathBuf::from(BIN);
+    if !*CAN_RUN_IN_PLACE {
+        bin = dir.join("blob-snapshot");
+    }
+    if !bin.exists() {
+        test_support::copy_program(BIN.as_ref(), &bin);
+    }
+
     let mut command = cleaned(Command::new("setpriv"));
     command
-        .args(["--reuid", "65534", "--regid", "65534", "--clear-groups"])
+        .args(NOBODY)
         .env("PATH", crate::support::search_path_with(&bin))
         .arg(bin);
     command
