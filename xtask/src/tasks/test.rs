@@ -58,6 +58,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if options.all {
         sh.set_var(test_support::sweep::FULL, "1");
     }
+    bypass_python_shim(&sh)?;
     let chosen: Vec<&Step> = steps.iter().filter(|step| options.includes(step)).collect();
     let needs_deny = chosen.iter().any(|step| step.name == "deny");
     let context = Context {
@@ -74,6 +75,22 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         return step.run(&context);
     }
     run_steps(&context, &chosen, options)
+}
+
+/// Adds the directory of Python's interpreter to `PATH`, unless it is there already. A version
+/// manager such as pyenv has only a script on `PATH`, which takes ten times as long to start.
+fn bypass_python_shim(sh: &Shell) -> Result<()> {
+    let script = "import os, sys; print(os.path.dirname(sys.executable))";
+    // The step `setup` reports a missing Python.
+    let Ok(directory) = cmd!(sh, "python3 -c {script}").read() else {
+        return Ok(());
+    };
+
+    let path = sh.var("PATH")?;
+    if !path.split(':').any(|listed| listed == directory) {
+        sh.set_var("PATH", format!("{directory}:{path}"));
+    }
+    Ok(())
 }
 
 fn run_steps(context: &Context<'_>, steps: &[&Step], options: &Options) -> Result<()> {
