@@ -74,7 +74,7 @@ impl Profile {
     }
 }
 
-/// Builds these programs of the workspace, and returns their directory.
+/// Builds these programs of the workspace, or all if none is named. Returns their directory.
 pub(crate) fn build(sh: &Shell, profile: Profile, programs: &[&str]) -> Result<PathBuf> {
     let option = profile.option();
     let programs = programs.iter().map(|name| format!("--bin={name}"));

@@ -25,7 +25,7 @@ pub(crate) fn prepare_environment() -> Result<()> {
     let mut package_variables: Vec<_> = env::vars_os().map(|(name, _)| name).collect();
     package_variables.retain(|name| {
         let name = name.to_string_lossy();
-        name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")
+        name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") || name == "OUT_DIR"
     });
     if package_variables.is_empty() {
         return Ok(());

@@ -44,7 +44,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let script = root.join(SCRIPT);
     let decoder = root.join(DECODER);
     let dir = prepare_directory(&sh, options.dir.as_deref())?;
-    let programs = cargo::build(&sh, Profile::Dev, &["blob-snapshot", "reference-node"])?;
+    // The demo needs only two programs, but the user's next `cargo build` would compile the others.
+    let all_programs = &[];
+    let programs = cargo::build(&sh, Profile::Dev, all_programs)?;
 
     let path = format!("{}:{}", programs.display(), sh.var("PATH")?);
     print::line(&format!(
@@ -76,6 +78,29 @@ pub(super) fn test(sh: &Shell) -> Result<()> {
 
     options.tour = true;
     run(&options)
+}
+
+/// Requires that after the demo, plain cargo and then the demo compile nothing.
+pub(super) fn test_shared_build(sh: &Shell) -> Result<()> {
+    let dir = sh.create_temp_dir()?;
+    let dir = dir.path();
+    let demo = || cmd!(sh, "cargo xtask demo --entries=2000 --dir {dir}");
+    demo().ignore_stdout().run()?;
+
+    // A user's shell has no `OUT_DIR`, even if this program has failed to remove its own.
+    let plain_build = cmd!(sh, "cargo build").env_remove("OUT_DIR");
+    for command in [plain_build, demo()] {
+        let name = command.to_string();
+        let log = command
+            .env("CARGO_TERM_COLOR", "never")
+            .env("CARGO_TERM_QUIET", "false")
+            .read_stderr()?;
+        ensure!(
+            log.contains("Finished") && !log.contains("Compiling"),
+            "`{name}` must reuse the demo's build (docs/adr/0004-one-profile.md):\n{log}"
+        );
+    }
+    Ok(())
 }
 
 /// Runs the manual's examples that use the demo's nodes. `checkout` stands in for a reader's clone

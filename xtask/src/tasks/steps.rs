@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use xshell::{Shell, cmd};
 
 use super::setup::{self, Install};
-use super::suite::{self, Tally};
+use super::suite::{self, Suite, Sweeps, Tally};
 use super::{api, demo, dist, fuzz, linking, platforms, second_opinion, structure};
 use crate::cargo::{self, Profile};
 use crate::{golden, print};
@@ -25,8 +25,8 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    fn run_tests(&self, selection: &[&str], filter: &[&str]) -> Result<()> {
-        suite::run(self.sh, selection, filter, &mut self.tally.borrow_mut())
+    fn run_tests(&self, suite: &Suite<'_>) -> Result<()> {
+        suite::run(self.sh, suite, &mut self.tally.borrow_mut())
     }
 }
 
@@ -115,7 +115,6 @@ const DENY: &str = "cargo deny --locked check --deny unmatched-skip --deny unnec
 /// single-threaded handles, so both kinds are compiled.
 const CLIPPY: &str = "cargo clippy --locked --workspace --all-targets \
     --features rocksdb/multi-threaded-cf -- -D warnings";
-const RUSTDOC: &str = "RUSTDOCFLAGS='-D warnings' cargo doc --locked --workspace --no-deps";
 const CROSS_PROBE: &str = "test -x \"$CROSS_RUST/bin/cargo\"";
 const CROSS_HINT: &str = "set CROSS_RUST to the directory of a toolchain with that target";
 const ARM64_PROBE: &str = "test -x \"$CROSS_RUST/bin/cargo\" && qemu-aarch64 --version && \
@@ -152,6 +151,8 @@ pub(super) fn steps() -> Vec<Step> {
             Task(|c| linking::test_handles(c.sh))).slow(),
         step("portable-os", "files are safe without the calls of Linux", Task(portable_os)).slow(),
         step("demo", "the demo and its tour run", Task(|c| demo::test(c.sh))).slow(),
+        step("one-build", "plain cargo shares the demo's build",
+            Task(|c| demo::test_shared_build(c.sh))).slow(),
         step("clusters", "simulated nodes agree despite faults", Task(clusters)).slow(),
         step("faults", "a sample of the fault campaign passes", Task(faults)).slow()
             .needs("test \"$(uname -sm)\" = 'Linux x86_64'", "Linux on x86-64"),
@@ -162,8 +163,7 @@ pub(super) fn steps() -> Vec<Step> {
         step("power-loss", "a power failure leaves a complete result", Task(power_loss)).slow()
             .needs("test \"$(uname -m)\" = x86_64 && unshare --mount losetup --find",
                 "root, mount namespaces and loop devices, on x86-64"),
-        step("rustdoc", "the API documentation builds", Command(RUSTDOC)).slow(),
-        step("api", "the public API matches api/", Task(check_api)).slow(),
+        step("api", "rustdoc has no lints, and the API matches api/", Task(check_api)).slow(),
         step("package", "each release file runs the main job", Task(package)).slow(),
         step("old-cpu", "that binary runs on any x86-64 CPU",
             Task(|c| dist::test_on_old_cpu(c.sh, Profile::Dev))).slow()
@@ -270,7 +270,7 @@ const WITHOUT_ROCKSDB: [&str; 9] = [
 ];
 
 /// Checks that no package in [`WITHOUT_ROCKSDB`] depends on RocksDB, and tests the CLI without its
-/// default features. The step `tests` already covers the libraries.
+/// default features. The step `tests` already covers the libraries, and all cases of the sweeps.
 fn without_rocksdb(context: &Context<'_>) -> Result<()> {
     let sh = context.sh;
     let packages = WITHOUT_ROCKSDB.iter().flat_map(|name| ["--package", name]);
@@ -289,16 +289,18 @@ fn without_rocksdb(context: &Context<'_>) -> Result<()> {
          rocksdb` shows which"
     );
 
-    context.run_tests(&["--package=snapshot-cli", "--no-default-features"], &[])
+    context.run_tests(&Suite {
+        sweeps: Sweeps::Sample,
+        ..Suite::of(&["--package=snapshot-cli", "--no-default-features"])
+    })
 }
 
 fn tests(context: &Context<'_>) -> Result<()> {
-    let selection = ["--workspace"];
-    let filter = ["--skip", CLUSTERS];
-    context.run_tests(&selection, &filter)?;
-
-    let mut tally = context.tally.borrow_mut();
-    suite::repeat_as_root(context.sh, &selection, &filter, &mut tally)
+    context.run_tests(&Suite {
+        filter: &["--skip", CLUSTERS],
+        repeats_as_root: true,
+        ..Suite::of(&["--workspace"])
+    })
 }
 
 fn doc_tests(context: &Context<'_>) -> Result<()> {
@@ -306,14 +308,17 @@ fn doc_tests(context: &Context<'_>) -> Result<()> {
 }
 
 fn clusters(context: &Context<'_>) -> Result<()> {
-    context.run_tests(&["--workspace"], &[CLUSTERS])
+    context.run_tests(&Suite {
+        filter: &[CLUSTERS],
+        ..Suite::of(&["--workspace"])
+    })
 }
 
 /// Tests `snapshot-file` with the fallbacks that macOS uses.
 fn portable_os(context: &Context<'_>) -> Result<()> {
     let wrapper = context.sh.current_dir().join("xtask/rustc-portable-os");
     let _wrapper = context.sh.push_env("RUSTC_WORKSPACE_WRAPPER", wrapper);
-    context.run_tests(&["--package=snapshot-file"], &[])
+    context.run_tests(&Suite::of(&["--package=snapshot-file"]))
 }
 
 /// Builds and tests the release files with the dev binary. `cargo xtask dist --test` repeats this

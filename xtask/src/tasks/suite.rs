@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
 /// The environment variable that names a wrapper program, which runs its arguments as an ordinary
 /// user. If it is set, all tests run through the wrapper. Tests that skip themselves there then run
-/// again as the current user. See also [`repeat_as_root`].
+/// again as the current user. See also [`Suite::repeats_as_root`].
 const AS_USER: &str = "XTASK_AS_USER";
 
 /// The combined results of all test binaries.
@@ -64,7 +64,7 @@ impl Tally {
     }
 
     fn add(&mut self, run: Run) {
-        self.passed += run.passed;
+        self.passed += run.passed.len();
         self.failed.extend(run.failed);
         for reason in run.skipped.into_values() {
             *self.skipped.entry(reason).or_default() += 1;
@@ -72,35 +72,54 @@ impl Tally {
     }
 }
 
-/// Runs tests, and adds their results to `tally`. `selection` has the arguments for cargo that
-/// choose packages, and `filter` has the arguments for the test harness that choose tests.
-pub(super) fn run(
-    sh: &Shell,
-    selection: &[&str],
-    filter: &[&str],
-    tally: &mut Tally,
-) -> Result<()> {
+/// The tests of a step.
+pub(super) struct Suite<'a> {
+    /// The arguments for cargo that choose packages.
+    pub(super) selection: &'a [&'a str],
+    /// The arguments for the test harness that choose tests.
+    pub(super) filter: &'a [&'a str],
+    pub(super) sweeps: Sweeps,
+    /// Whether root repeats the tests that an ordinary user has run, as in a fresh container.
+    pub(super) repeats_as_root: bool,
+}
+
+impl<'a> Suite<'a> {
+    /// All tests of the packages in `selection`, each run once.
+    pub(super) fn of(selection: &'a [&'a str]) -> Self {
+        Self {
+            selection,
+            filter: &[],
+            sweeps: Sweeps::AsConfigured,
+            repeats_as_root: false,
+        }
+    }
+}
+
+/// Runs the tests of `suite`, and adds their results to `tally`.
+pub(super) fn run(sh: &Shell, suite: &Suite<'_>, tally: &mut Tally) -> Result<()> {
     let wrapper = sh.var_os(AS_USER).map(PathBuf::from);
     let is_ci = sh.var_os("CI").is_some();
     let failed_before = tally.failed.len();
     raise_file_limit()?;
 
-    for binary in build(sh, selection)? {
+    for binary in build(sh, suite.selection)? {
         print::note(&format!("running {}", binary.name));
-        let mut run = binary.run(sh, wrapper.as_deref(), filter, Sweeps::AsConfigured)?;
+        let mut run = binary.run(sh, wrapper.as_deref(), suite.filter, suite.sweeps)?;
+
+        // Only failures count here, because the first run has counted each test.
+        if wrapper.is_some() && suite.repeats_as_root && !run.passed.is_empty() {
+            print::note("running as root the tests that an ordinary user has passed");
+            for test in binary.repeat(sh, &run.passed, Sweeps::Sample)?.failed {
+                run.passed.remove(&test);
+                run.failed.insert(format!("{test}, as root"));
+            }
+        }
 
         if wrapper.is_some() && !run.skipped.is_empty() {
-            let skipped = std::mem::take(&mut run.skipped);
+            let skipped = std::mem::take(&mut run.skipped).into_keys().collect();
             tally.add(run);
             print::note("running the tests that an ordinary user has skipped");
-            let mut only_skipped = vec!["--exact"];
-            only_skipped.extend(skipped.keys().map(String::as_str));
-            run = binary.run(sh, None, &only_skipped, Sweeps::AsConfigured)?;
-            let repeated = run.passed + run.failed.len() + run.skipped.len();
-            ensure!(
-                repeated == skipped.len(),
-                "cannot repeat all of {skipped:?}"
-            );
+            run = binary.repeat(sh, &skipped, suite.sweeps)?;
         }
 
         if is_ci {
@@ -110,32 +129,6 @@ pub(super) fn run(
             }
         }
         tally.add(run);
-    }
-    ensure!(tally.failed.len() == failed_before, "some tests failed");
-    Ok(())
-}
-
-/// If [`run`] has used an ordinary user, repeats the tests as root, as in a fresh container.
-/// Sweeps run their sample. Only failures count, because `run` has counted each test, and has
-/// required that one of the two users can run it.
-pub(super) fn repeat_as_root(
-    sh: &Shell,
-    selection: &[&str],
-    filter: &[&str],
-    tally: &mut Tally,
-) -> Result<()> {
-    if sh.var_os(AS_USER).is_none() {
-        return Ok(());
-    }
-
-    let failed_before = tally.failed.len();
-    for binary in build(sh, selection)? {
-        print::note(&format!("running {} as root", binary.name));
-        let run = binary.run(sh, None, filter, Sweeps::Sample)?;
-        for test in run.failed {
-            tally.passed = tally.passed.saturating_sub(1);
-            tally.failed.push(format!("{test}, as root"));
-        }
     }
     ensure!(tally.failed.len() == failed_before, "some tests failed");
     Ok(())
@@ -169,7 +162,7 @@ pub(super) fn run_doc_tests(sh: &Shell, tally: &mut Tally) -> Result<()> {
 
 /// How many cases the tests with many cases run.
 #[derive(Clone, Copy)]
-enum Sweeps {
+pub(super) enum Sweeps {
     /// All cases with `--all`, and otherwise a sample.
     AsConfigured,
     Sample,
@@ -184,7 +177,14 @@ struct TestBinary {
 
 fn build(sh: &Shell, selection: &[&str]) -> Result<Vec<TestBinary>> {
     let format = "--message-format=json-render-diagnostics";
-    let messages = cmd!(sh, "cargo test --locked --no-run {format} {selection...}").read()?;
+    let mut cargo = cmd!(sh, "cargo test --locked --no-run {format} {selection...}");
+    // Unless the sweeps are full, optimizing the tests takes longer than running them.
+    let has_own_wrapper = sh.var_os("RUSTC_WRAPPER").is_some();
+    if sh.var_os(test_support::sweep::FULL).is_none() && !has_own_wrapper {
+        let wrapper = sh.current_dir().join("xtask/rustc-unoptimized-tests");
+        cargo = cargo.env("RUSTC_WRAPPER", wrapper);
+    }
+    let messages = cargo.read()?;
 
     let mut binaries = Vec::new();
     for line in messages.lines() {
@@ -246,12 +246,28 @@ impl TestBinary {
         run.read_skip_log(&fs::read_to_string(skip_log)?)?;
         Ok(run)
     }
+
+    /// Runs exactly these `tests` again, as the current user.
+    fn repeat(&self, sh: &Shell, tests: &BTreeSet<String>, sweeps: Sweeps) -> Result<Run> {
+        let mut filter = vec!["--exact"];
+        filter.extend(tests.iter().map(String::as_str));
+        let run = self.run(sh, None, &filter, sweeps)?;
+
+        let repeated = run.passed.len() + run.skipped.len();
+        ensure!(
+            repeated == tests.len() || !run.failed.is_empty(),
+            "only {repeated} of {} tests of {} were repeated",
+            tests.len(),
+            self.name
+        );
+        Ok(run)
+    }
 }
 
 /// The results of one binary.
 #[derive(Debug, Default)]
 struct Run {
-    passed: usize,
+    passed: BTreeSet<String>,
     failed: BTreeSet<String>,
     /// Maps the name of each skipped test to the reason.
     skipped: BTreeMap<String, String>,
@@ -275,8 +291,9 @@ impl Run {
         if let Some((test, _)) = report.split_once(" has been running for over ") {
             self.slow.insert(test.to_owned());
         } else if let Some(test) = report.strip_suffix(" ... ok") {
+            let test = test.trim_end_matches(" - should panic");
             self.slow.remove(test);
-            self.passed += 1;
+            self.passed.insert(test.to_owned());
         } else if let Some(test) = report.strip_suffix(" ... FAILED") {
             self.slow.remove(test);
             self.failed.insert(test.to_owned());
@@ -290,10 +307,10 @@ impl Run {
                 bail!("the log of skipped tests has an invalid line: {line}");
             };
             if !self.failed.contains(test) {
+                self.passed.remove(test);
                 self.skipped.insert(test.to_owned(), reason.to_owned());
             }
         }
-        self.passed = self.passed.saturating_sub(self.skipped.len());
         Ok(())
     }
 }

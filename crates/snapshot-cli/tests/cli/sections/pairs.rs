@@ -33,8 +33,7 @@ pub(super) enum Place {
 /// exhaustive mode of the tests, gets one pair for each byte of that field. Changes that the
 /// libraries overlook form a separate class, so they are sampled too.
 pub(super) fn pairs() -> Vec<Pair> {
-    // A full sweep takes minutes, and a build without RocksDB would only repeat it.
-    let is_full = sweep::is_full() && cfg!(feature = "database");
+    let is_full = sweep::is_full();
 
     let mut pairs = Vec::new();
     for version in FormatVersion::ALL {
