@@ -17,6 +17,14 @@ pub fn size<T>(sample: T, full: T) -> T {
     if is_full() { full } else { sample }
 }
 
+/// The number of seeds of a sweep: the value of the environment `variable`, or else its [`size`].
+pub fn seeds(variable: &str, sample: u64, full: u64) -> u64 {
+    match env::var(variable) {
+        Ok(text) => text.parse().expect("a number"),
+        Err(_) => size(sample, full),
+    }
+}
+
 /// Whether to try the position `at` of `length` bytes. The sample has both ends, where headers and
 /// trailers are, and about 256 positions between them.
 pub fn includes(at: usize, length: usize) -> bool {

@@ -177,7 +177,7 @@ fn follow(seed: u64, mix: Mix) -> HashSet<String> {
 
 #[test]
 fn event_generator_produces_a_valid_stream_with_every_kind_of_event() {
-    for seed in 0..20 {
+    for seed in 0..test_support::sweep::size(5, 20) {
         let seen = follow(seed, Mix::NETWORK);
         assert_eq!(seen.len(), 12, "seed {seed} misses a kind of event");
     }

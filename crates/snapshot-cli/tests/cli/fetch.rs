@@ -13,14 +13,11 @@ use std::{fs, thread};
 
 use serde_json::json;
 use test_support::fast_clock;
+use test_support::sweep;
 
 use crate::server::{Fault, Request, Server};
 use crate::support::stores::{Made, made};
 use crate::support::{blob_snapshot, names, run, temp_dir};
-
-/// How many runs are killed, unless the variable says another number.
-const SEEDS: u64 = 12;
-const SEEDS_VARIABLE: &str = "FETCH_SEEDS";
 
 fn fetch(from: &[&Server], made: &Made, output: &Path) -> Command {
     let mut command = blob_snapshot();
@@ -652,8 +649,7 @@ fn campaign(seed: u64) -> String {
 
 #[test]
 fn fetch_never_leaves_a_wrong_output_when_killed_and_rerun() {
-    let seeds =
-        std::env::var(SEEDS_VARIABLE).map_or(SEEDS, |seeds| seeds.parse().expect("a number"));
+    let seeds = sweep::seeds("FETCH_SEEDS", 4, 12);
     let (next, outcomes) = (
         AtomicU64::new(0),
         Mutex::new(BTreeMap::<String, u32>::new()),

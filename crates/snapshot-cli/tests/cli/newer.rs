@@ -210,7 +210,7 @@ const KINDS: &[Kind] = &[
         called_newer_by: &[],
         unaffected: &[
             "publish --config restored.yaml --to empty",
-            "status --config restored.yaml --state state --peer peer",
+            "status --config restored.yaml --state state --peer peer --n-shards 10",
         ],
     },
     Kind {

@@ -224,7 +224,7 @@ fn prune_keeps_epochs_published_after_a_network_reset_even_if_the_catalog_is_los
         if event == "rebuilt by publish" {
             publish(dir, 12);
         } else if event.contains("replace") {
-            command(dir, "publish 101.bin --to store --force").exits(0);
+            command(dir, "publish 101.bin --to store --force --n-shards 10").exits(0);
         }
         let pruned = command(dir, "prune store --keep 2 --json").exits(0);
         assert_eq!(pruned.json()["kept"], json!([11, 12, 100, 101]), "{event}");
@@ -291,8 +291,8 @@ fn publish_refuses_to_overwrite_a_certified_snapshot_even_if_the_catalog_is_lost
     for name in ["store/catalog.json", "store/11/snapshot_epoch_11.meta"] {
         fs::remove_file(dir.join(name)).expect("removed");
     }
-    command(dir, "publish c.bin --to store").refused(1, &["different snapshot"]);
-    command(dir, "publish c.bin --to store --force").exits(0);
+    command(dir, "publish c.bin --to store --n-shards 10").refused(1, &["different snapshot"]);
+    command(dir, "publish c.bin --to store --force --n-shards 10").exits(0);
     assert!(!dir.join("store/11/snapshot_epoch_11.cert.json").exists());
 }
 
@@ -309,8 +309,8 @@ fn publish_leaves_the_store_unchanged_if_the_disk_is_too_full_to_replace_a_snaps
     }
     let lines = "mkdir full; mount -t tmpfs -o size=1m none full; cp -r store/* full; ! cat \
         /dev/zero >full/other; truncate -s -12k full/other; for how in --dry-run --quiet; do \
-        blob-snapshot publish c.bin --to full --force $how && exit 9; done; diff -r -x other store \
-        full";
+        blob-snapshot publish c.bin --n-shards 10 --to full --force $how && exit 9; done; diff -r \
+        -x other store full";
     let stderr = script(dir.path(), &["unshare", "-rm"], lines)
         .exits(0)
         .stderr;
@@ -344,7 +344,7 @@ fn publish_suggests_a_working_command_to_create_a_missing_list_of_invalid_blobs(
     fs::create_dir(db.join("blob_info_snapshots")).expect("created");
     let snapshot = db.join("blob_info_snapshots/snapshot_epoch_11.bin");
     fs::write(&snapshot, fixture_bytes("counted.bin")).expect("written");
-    let line = format!("publish {} --to store", snapshot.display());
+    let line = format!("publish {} --to store --n-shards 10", snapshot.display());
     let note = command(dir, &line).exits(0).stderr;
     let (_, option) = note.split_once("publish again with ").expect("an option");
     let printed = note.split('`').nth(1).expect("a command");

@@ -9,7 +9,7 @@ use std::time::Duration;
 use snapshot_file::Progress;
 use snapshot_file::publish::Replace;
 use snapshot_transport::{CATALOG, Event, FetchError, fetch};
-use test_support::fast_clock;
+use test_support::{fast_clock, sweep};
 
 use crate::server::{Fault, Files, Request, Server};
 use crate::snapshots::made;
@@ -100,12 +100,13 @@ const FAULTS: [Fault; 12] = [
     Fault::Replaced,
 ];
 
-/// Calls `work` with every phase and fault.
+/// Calls `work` with every pair of a phase and a fault. The sample has each phase and each fault.
 fn each(work: impl Fn(Phase, Fault) + Sync) {
     made();
     let cases = Phase::ALL
         .into_iter()
-        .flat_map(|phase| FAULTS.map(|fault| (phase, fault)));
+        .flat_map(|phase| FAULTS.map(|fault| (phase, fault)))
+        .step_by(sweep::size(5, 1));
     for_each_parallel(&cases.collect::<Vec<_>>(), |(phase, fault)| {
         work(phase, fault);
     });

@@ -13,7 +13,7 @@ const CHECK_FILES: &str = "check db --files";
 const REPAIR: &str = "bootstrap --config node.yaml --peer peer --replace-tables";
 const COMMANDS: [&str; 6] = [
     CHECK_FILES,
-    "status --config node.yaml --peer peer --state state",
+    "status --config node.yaml --peer peer --state state --n-shards 10",
     "bootstrap --config node.yaml --peer peer --if-absent",
     REPAIR,
     "bootstrap --config node.yaml --peer peer --replace-tables --wal-recovery point-in-time",

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::support::real_node::{Host, SNAPSHOT};
 
-const STATUS: &str = "status --config node.yaml --peer peer --state state";
+const STATUS: &str = "status --config node.yaml --peer peer --state state --n-shards 10";
 const CHECK_FILES: &str = "check db --files";
 const IF_ABSENT: &str = "bootstrap --config node.yaml --peer peer --if-absent";
 const REPAIR: &str = "bootstrap --config node.yaml --peer peer --replace-tables";

@@ -85,12 +85,10 @@ impl Followed {
 #[test]
 fn commands_suggested_in_messages_work_as_printed() {
     let mut followed = Followed::default();
-    for layout in Layout::all() {
+    for layout in Layout::sample() {
         for scenario in [repair, invalid_blobs, lost_files] {
             scenario(&mut followed, &Host::with_ten_shards(layout));
         }
-    }
-    for layout in Layout::sample() {
         for scenario in [compare, blob_id, proofs, files, permissions] {
             scenario(&mut followed, &Host::with_ten_shards(layout));
         }

@@ -151,7 +151,7 @@ fn commands_on_the_peers_page_of_the_manual_work() {
 
 #[test]
 fn commands_on_the_recovery_page_of_the_manual_work() {
-    play("docs/recovery.md", Layout::all(), |page, layout| {
+    play("docs/recovery.md", Layout::sample(), |page, layout| {
         wrong_tables_and_back(page, &Host::with_ten_shards(layout));
         damaged_wal(page, &Host::with_ten_shards(layout));
         lost_metadata::play(page, &Host::with_ten_shards(layout));

@@ -7,6 +7,8 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use test_support::sweep;
+
 use crate::support::databases::{database_with_wal, make_large_database};
 use crate::support::{
     blob_snapshot, can_trace_or_skip, checkpoint, cleaned, expecting, fixture_bytes, limited,
@@ -45,7 +47,8 @@ fn create_killed_while_writing_leaves_no_partial_file() {
     let out = dir.path().join("out");
     let output = out.join("o.bin");
     let mut in_the_middle = 0;
-    for round in 0..20 {
+    let rounds = sweep::size(6, 20);
+    for round in 0..rounds {
         fs::create_dir(&out).expect("mkdir");
         let mut command = create(&db, &output);
         command.stdout(Stdio::null()).stderr(Stdio::null());
@@ -65,7 +68,7 @@ fn create_killed_while_writing_leaves_no_partial_file() {
         }
         fs::remove_dir_all(&out).expect("remove");
     }
-    println!("killed while it wrote: {in_the_middle} of 20");
+    println!("killed while it wrote: {in_the_middle} of {rounds}");
     assert!(in_the_middle > 0, "the kill never came in time");
 }
 
@@ -172,6 +175,7 @@ fn sigint_or_sigterm_makes_commands_remove_their_unfinished_output() {
             "../s.bin",
             "--output",
             "o.html",
+            "--n-shards=10",
         ],
         &["diff", "../s.bin", "../checkpoint_epoch_2"],
         &restore,

@@ -9,6 +9,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use snapshot_format::FormatVersion;
+use test_support::sweep;
 
 use super::pairs::{Pair, Place, pairs};
 use super::vector::Vector;
@@ -42,7 +43,7 @@ fn check_pairs(is_selected: impl Fn(&Pair) -> bool) {
             .any(|pair| !matches!(pair.place, Place::Key(_)))
     );
 
-    for pair in pairs {
+    for pair in pairs.into_iter().step_by(sweep::size(3, 1)) {
         // The output of a failed test ends with the name of its pair.
         println!("{:?}: {}", pair.place, pair.b.name);
         let temporary = temp_dir();

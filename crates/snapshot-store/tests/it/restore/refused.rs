@@ -9,6 +9,7 @@ use snapshot_store::restore::{
     Action, Finding, PathProblem, Plan, RestoreError, RestoreOptions, Source, ToldCursor,
 };
 use snapshot_store::{Database, OpenOptions};
+use test_support::sweep;
 
 use super::support::{all_rows, event, names, restored};
 use crate::common::Fixture;
@@ -37,12 +38,12 @@ fn restore_rejects_invalid_test_vectors_without_changing_the_target() {
         without_cursor: true,
         ..RestoreOptions::default()
     };
-    let mut refused = 0;
-    for entry in fs::read_dir(rejected).unwrap() {
-        let file = entry.unwrap().path();
-        if file.extension().is_none_or(|it| it != "bin") {
-            continue;
-        }
+    let mut vectors = names(&rejected);
+    vectors.retain(|name| name.ends_with(".bin"));
+    assert!(vectors.len() > 50, "{} vectors", vectors.len());
+
+    for name in vectors.iter().step_by(sweep::size(5, 1)) {
+        let file = rejected.join(name);
         let dir = tempfile::tempdir().unwrap();
         for (target, options) in [
             (dir.path().join("db"), RestoreOptions::default()),
@@ -52,9 +53,7 @@ fn restore_rejects_invalid_test_vectors_without_changing_the_target() {
             assert!(error.is_verdict(), "{}: {error}", file.display());
         }
         assert_eq!(names(dir.path()), [""; 0], "{}", file.display());
-        refused += 1;
     }
-    assert!(refused > 50, "{refused} vectors");
     assert_eq!(all_rows(&node.checkpoint()), before);
     assert!(Database::open(&node.checkpoint(), &OpenOptions::default()).is_ok());
 }

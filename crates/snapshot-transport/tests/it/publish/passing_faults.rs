@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use snapshot_format::Epoch;
 use snapshot_transport::{CATALOG, Catalog};
-use test_support::fast_clock;
 use test_support::scripted::Request;
+use test_support::{fast_clock, sweep};
 
 use super::common::{Sample, assert_complete};
 use super::faulty_bucket::{Fault, FaultyBucket, URL};
@@ -86,6 +86,7 @@ fn publish_to_a_bucket_survives_one_fault_in_any_request() {
             cases.push((request, Fault::GatewayTimeout));
         }
     }
+    let cases: Vec<_> = cases.into_iter().step_by(sweep::size(4, 1)).collect();
     for_each_parallel(&cases, |(request, fault)| {
         let number = request.number;
         let bucket =

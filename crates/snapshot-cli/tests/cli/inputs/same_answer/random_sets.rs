@@ -2,15 +2,13 @@
 //! blames a right node unless most of the nodes that are comparable with it are wrong.
 
 use std::collections::BTreeSet;
-use std::{env, fs};
+use std::fs;
 
 use serde_json::Value;
+use test_support::sweep;
 
 use super::fleet::{CHECKPOINT, FILE, Fleet, State};
 use crate::support::{Numbers, Outcome};
-
-/// The number of sets, unless the variable `SET_SEEDS` has another.
-const SEEDS: u64 = 40;
 
 /// The files that one node can contribute, if it is at the boundary. A name that ends in `.json`
 /// is the fingerprint of the file without that ending.
@@ -244,7 +242,7 @@ impl Shown {
 #[test]
 fn comparison_commands_blame_only_faulty_or_outvoted_nodes_in_random_sets_of_nodes() {
     let fleet = Fleet::new();
-    let seeds = env::var("SET_SEEDS").map_or(SEEDS, |text| text.parse().expect("a number"));
+    let seeds = sweep::seeds("SET_SEEDS", 12, 40);
     let mut found_majorities = 0;
     for seed in 0..seeds {
         let set = Set::random(&fleet, seed);
