@@ -457,10 +457,10 @@ mod since_release_0_4 {
 
     use super::*;
 
-    const RELEASES: [&str; 18] = [
+    const RELEASES: [&str; 19] = [
         "2cb26754", "e64c3d70", "2d86f818", "2a4ffb36", "db716ad4", "0b182cc1", "4860f2d5",
         "6e3fddda", "691d4dbf", "73c5fe45", "ba76e8a7", "eb913a14", "dc61b392", "17053f38",
-        "317db905", "52c0ae0e", "ce97a423", "12f22699",
+        "317db905", "52c0ae0e", "ce97a423", "12f22699", "cfcf544f",
     ];
 
     fn read_json(path: &Path) -> Value {
