@@ -178,8 +178,8 @@ fn status_works_for_the_service_user_even_after_root_created_its_state_file() {
     let dir = dir.path();
     fs::write(dir.join("ids"), format!("11 {}", content_digest())).expect("written");
     as_root(dir, "mkdir node; cp s.bin node/snapshot_epoch_11.bin").exits(0);
-    let line = "status --snapshot-dir node --reference ids --state var/state --textfile status.prom \
-        --n-shards 10";
+    let line = "status --snapshot-dir node --reference ids --state var/state \
+        --textfile status.prom --n-shards 10";
     as_root(dir, &format!("umask 077; \"$0\" {line}")).exits(0);
     assert_eq!(as_service(dir, line).exits(0).stderr, "");
 
