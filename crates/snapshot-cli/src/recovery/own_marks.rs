@@ -45,6 +45,14 @@ pub(super) fn list_of_hook(
     }
 }
 
+/// Keeps the marks of the hook's `list`, but not its claim to be complete, for a node whose
+/// `aggregate_blob_info` was emptied. The hook may have written the list after that loss.
+pub(super) fn as_partial(list: &InvalidBlobs, reporter: Reporter<'_>) -> InvalidBlobs {
+    reporter
+        .warn("the hook's list counts as incomplete, because aggregate_blob_info has lost rows");
+    InvalidBlobs::new(list.epoch(), list.blobs().to_vec()).expect("the marks are from a valid list")
+}
+
 /// Whether the node is known to have written its files of `epoch` after any restore of `db`.
 fn is_newer_than_last_restore(db: &Path, epoch: Epoch) -> Result<bool> {
     match last_restore(db) {

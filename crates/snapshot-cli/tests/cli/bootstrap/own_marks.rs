@@ -10,6 +10,7 @@ use snapshot_format::{Epoch, InvalidBlobs};
 
 use crate::inputs::node_state::corrupt_first_blocks;
 use crate::status::contradictions::lose_object;
+use crate::status::damage::empty_aggregate;
 use crate::support::real_node::{Host, SNAPSHOT};
 use crate::support::{Outcome, contents, run};
 
@@ -103,6 +104,19 @@ fn own_repair_doubts_the_marks_of_tables_that_have_lost_rows_unless_a_list_is_us
     let corrupt_list = "the hook's list is not used";
     assert!(repair.stderr.contains(corrupt_list), "{repair:?}");
     assert_doubts_marks(&host, &repair);
+}
+
+#[test]
+fn own_repair_doubts_a_list_that_the_hook_may_have_written_from_an_emptied_table() {
+    let (host, _) = confirmed_node();
+    empty_aggregate(&host);
+    let empty = InvalidBlobs::complete(Epoch(6), Vec::new()).expect("a list");
+    write_list(&host, HOOK_LIST, &empty);
+
+    let repair = host.run(REPAIR).exits(0);
+    assert!(repair.stderr.contains("counts as incomplete"), "{repair:?}");
+    assert!(!marks_of(&host).is_complete());
+    assert_eq!(verdict(&host), "unchecked");
 }
 
 #[test]

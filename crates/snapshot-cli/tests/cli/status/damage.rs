@@ -26,7 +26,7 @@ fn node() -> Host {
 }
 
 /// Drops `aggregate_blob_info`, and lets a start of the node create it again.
-fn empty_aggregate(host: &Host) {
+pub(crate) fn empty_aggregate(host: &Host) {
     host.open("db").drop_cf(AGGREGATE).expect("dropped");
     drop(host.open("db"));
 }
