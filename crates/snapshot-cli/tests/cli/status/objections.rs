@@ -250,6 +250,26 @@ fn full_node_with_plain_http_objects_to_a_snapshot_but_does_not_overrule_the_ref
 }
 
 #[test]
+fn full_node_with_plain_http_cannot_end_an_objection_from_an_earlier_epoch() {
+    let mut network = Network::new();
+    let url = network.servers.url.replace("127.0.0.1", "0.0.0.0");
+    network.chain = format!("--network testnet --sui-rpc {url} --n-shards 10");
+    let node = &network.node;
+    let peers = network.peers_that_were_wrong_in_epoch_10("wrong.bin");
+    let line = format!("10 {}\n", node.blob_id("10.bin", 10));
+    node.write(REFERENCE, line.repeat(2));
+
+    let forged_certification = node.chain(11, &[(11, "wrong.bin")]);
+    let forged_shards = json!({ "epoch": 11, "shards": [13] });
+    for forged in [forged_certification, forged_shards] {
+        network.servers.describe(forged);
+        network
+            .bootstrap(peers)
+            .refused(1, &["2 values for epoch 10"]);
+    }
+}
+
+#[test]
 fn votes_that_leave_a_quorum_or_the_lead_prevent_neither_agreement_nor_a_repair() {
     let network = Network::new();
     let harmless: [(u32, &[(&str, u16)]); 4] = [
