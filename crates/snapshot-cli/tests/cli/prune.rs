@@ -10,6 +10,9 @@ use serde_json::{Value, json};
 use crate::certify::attested;
 use crate::support::{Outcome, TempDir, cleaned, command, fixture_bytes, names, run, temp_dir};
 
+/// With this option, a published file gets another blob ID, and so counts as a different snapshot.
+const OTHER_ID: &str = "--n-shards 13";
+
 /// Writes the counted fixture with another epoch to `<epoch>.bin`.
 pub(crate) fn of_epoch(dir: &Path, epoch: u32) {
     let mut bytes = fixture_bytes("counted.bin");
@@ -224,7 +227,11 @@ fn prune_keeps_epochs_published_after_a_network_reset_even_if_the_catalog_is_los
         if event == "rebuilt by publish" {
             publish(dir, 12);
         } else if event.contains("replace") {
-            command(dir, "publish 101.bin --to store --force --n-shards 10").exits(0);
+            command(
+                dir,
+                &format!("publish 101.bin --to store --force {OTHER_ID}"),
+            )
+            .exits(0);
         }
         let pruned = command(dir, "prune store --keep 2 --json").exits(0);
         assert_eq!(pruned.json()["kept"], json!([11, 12, 100, 101]), "{event}");
@@ -291,8 +298,9 @@ fn publish_refuses_to_overwrite_a_certified_snapshot_even_if_the_catalog_is_lost
     for name in ["store/catalog.json", "store/11/snapshot_epoch_11.meta"] {
         fs::remove_file(dir.join(name)).expect("removed");
     }
-    command(dir, "publish c.bin --to store --n-shards 10").refused(1, &["different snapshot"]);
-    command(dir, "publish c.bin --to store --force --n-shards 10").exits(0);
+    let publish = format!("publish c.bin --to store {OTHER_ID}");
+    command(dir, &publish).refused(1, &["different snapshot"]);
+    command(dir, &format!("{publish} --force")).exits(0);
     assert!(!dir.join("store/11/snapshot_epoch_11.cert.json").exists());
 }
 
@@ -307,10 +315,14 @@ fn publish_leaves_the_store_unchanged_if_the_disk_is_too_full_to_replace_a_snaps
     if !can_mount() {
         return test_support::skip("no file system can be mounted");
     }
-    let lines = "mkdir full; mount -t tmpfs -o size=1m none full; cp -r store/* full; ! cat \
-        /dev/zero >full/other; truncate -s -12k full/other; for how in --dry-run --quiet; do \
-        blob-snapshot publish c.bin --n-shards 10 --to full --force $how && exit 9; done; diff -r \
-        -x other store full";
+    let lines = &format!(
+        "mkdir full; mount -t tmpfs -o size=1m none full; cp -r store/* full
+        ! cat /dev/zero >full/other; truncate -s -12k full/other
+        for how in --dry-run --quiet; do
+            blob-snapshot publish c.bin {OTHER_ID} --to full --force $how && exit 9
+        done
+        diff -r -x other store full"
+    );
     let stderr = script(dir.path(), &["unshare", "-rm"], lines)
         .exits(0)
         .stderr;
