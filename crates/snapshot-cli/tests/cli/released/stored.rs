@@ -583,7 +583,7 @@ mod since_release_0_4 {
             // The second run reads what the first one has saved.
             for _ in 0..2 {
                 let status = "status --snapshot-dir node/blob_info_snapshots --state status/state \
-                    --peer b --peer c --json";
+                    --peer b --peer c --n-shards 10 --json";
                 let report = command(dir.path(), status).exits(1).json();
                 assert_eq!(report["missing_marks"].as_array().map(Vec::len), Some(6));
                 assert_eq!(report["repair"], json!([]));
