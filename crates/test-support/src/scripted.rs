@@ -1,22 +1,54 @@
 //! A minimal HTTP/1.1 server for tests, on the loopback interface. It records each request, and
 //! gets the answer from a closure, its *script*.
 
+use std::cell::RefCell;
 use std::io::{BufRead, BufReader, Read as _, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::{fs, thread};
 
-/// Accepts connections until the process ends, and serves each on a new thread. Returns the host
-/// and port.
+thread_local! {
+    /// The ports that this thread has opened. They must not pile up in the process, because each
+    /// command that looks for a running node reads the open files of all processes.
+    static PORTS: RefCell<Vec<Port>> = const { RefCell::new(Vec::new()) };
+}
+
+/// A port that accepts connections until this value is dropped.
+struct Port {
+    host: String,
+    is_closed: Arc<AtomicBool>,
+}
+
+impl Drop for Port {
+    fn drop(&mut self) {
+        self.is_closed.store(true, Ordering::SeqCst);
+        // This wakes the thread that waits for a connection.
+        let _ = TcpStream::connect(&self.host);
+    }
+}
+
+/// Accepts connections until the calling thread ends, usually with its test, and serves each on a
+/// new thread. Returns the host and port.
 ///
 /// The result of `serve` is ignored, because clients hang up after a bad answer.
 pub fn listen<T>(serve: impl Fn(TcpStream) -> T + Send + Sync + 'static) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let host = listener.local_addr().expect("bound").to_string();
+    let is_closed = Arc::new(AtomicBool::new(false));
+    PORTS.with_borrow_mut(|ports| {
+        ports.push(Port {
+            host: host.clone(),
+            is_closed: Arc::clone(&is_closed),
+        });
+    });
+
     let serve = Arc::new(serve);
     thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
+        let connections = listener.incoming();
+        let until_closed = connections.take_while(|_| !is_closed.load(Ordering::SeqCst));
+        for stream in until_closed.flatten() {
             let serve = Arc::clone(&serve);
             thread::spawn(move || drop(serve(stream)));
         }
