@@ -9,6 +9,7 @@ use std::env;
 
 use clap::Parser as _;
 use test_support::golden::{self, RELEASED};
+use test_support::sweep;
 use xshell::{Shell, TempDir, cmd};
 
 use crate::{Args, run};
@@ -111,7 +112,7 @@ fn golden_vector_check_names_missing_and_modified_files() {
 fn changing_or_deleting_a_released_golden_vector_requires_the_allow_break_option() {
     let vectors = Vectors::copy();
     let sh = &vectors.sh;
-    for name in [ACCEPTED, REJECTED] {
+    for name in sweep::size(&[ACCEPTED][..], &[ACCEPTED, REJECTED]) {
         vectors.flip_a_bit(name);
         vectors.assert_needs_allow_break();
         vectors.flip_a_bit(name);
@@ -138,7 +139,8 @@ fn regen_golden_names_unlisted_files_and_never_deletes_them() {
     }
     let before = vectors.checksums();
 
-    for options in [&[][..], &["--check"], &["--allow-break"]] {
+    let option_sets = [&["--allow-break"][..], &["--check"], &[]];
+    for options in option_sets.into_iter().take(sweep::size(1, 3)) {
         let error = vectors.regenerate(options).unwrap_err();
         let expected = format!("not listed: {}", unlisted.join(", "));
         assert!(error.contains(&expected), "{error}");
