@@ -19,9 +19,12 @@ pub mod server;
 pub mod sweep;
 
 use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs, thread};
+
+use tempfile::TempDir;
 
 /// The environment variable that names the file in which `cargo xtask test` collects skipped tests.
 pub const SKIP_LOG: &str = "XTASK_SKIP_LOG";
@@ -94,6 +97,23 @@ fn rclone_version(line: &str) -> Option<(u32, u32)> {
     let major = numbers.next()?.parse().ok()?;
     let minor = numbers.next()?.parse().ok()?;
     Some((major, minor))
+}
+
+/// A directory on another file system than the usual temporary directories. If there is none, this
+/// reports that the test is skipped.
+#[must_use]
+#[track_caller]
+pub fn other_file_system_or_skip() -> Option<TempDir> {
+    let device = |path: &Path| fs::metadata(path).expect("the directory exists").dev();
+    let usual = device(&env::temp_dir());
+    let other = ["/dev/shm", "/var/tmp"]
+        .into_iter()
+        .filter_map(|parent| tempfile::tempdir_in(parent).ok())
+        .find(|dir| device(dir.path()) != usual);
+    if other.is_none() {
+        skip("there is only one file system");
+    }
+    other
 }
 
 /// Unpacks a `.tar.zst` file into `dir`.

@@ -16,6 +16,8 @@ mod package_manager;
 mod platforms;
 pub(crate) mod programs;
 #[cfg(feature = "checks")]
+mod ram_disk;
+#[cfg(feature = "checks")]
 pub(crate) mod second_opinion;
 pub(crate) mod setup;
 #[cfg(feature = "checks")]

@@ -20,6 +20,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::Value;
 use xshell::{Shell, cmd};
 
+use super::ram_disk;
 use crate::print;
 
 /// How long a binary may run without finishing a test.
@@ -102,12 +103,31 @@ pub(super) fn run(sh: &Shell, suite: &Suite<'_>, tally: &mut Tally) -> Result<()
     let failed_before = tally.failed.len();
     raise_file_limit()?;
 
+    // A RAM disk is faster, but a full run must also try each test on a real disk, which root's
+    // repetition does.
+    let is_repeated = wrapper.is_some() && suite.repeats_as_root;
+    let needs_real_disk = suite.sweeps.are_full(sh) && !is_repeated;
+    let has_own_directory = sh.var_os("TMPDIR").is_some();
+    let in_memory = ram_disk::temporary_directory();
+    let first_run_shell = &sh.clone();
+    if let Some(dir) = &in_memory
+        && !needs_real_disk
+        && !has_own_directory
+    {
+        first_run_shell.set_var("TMPDIR", dir.path());
+    }
+
     for binary in build(sh, suite.selection)? {
         print::note(&format!("running {}", binary.name));
-        let mut run = binary.run(sh, wrapper.as_deref(), suite.filter, suite.sweeps)?;
+        let mut run = binary.run(
+            first_run_shell,
+            wrapper.as_deref(),
+            suite.filter,
+            suite.sweeps,
+        )?;
 
         // Only failures count here, because the first run has counted each test.
-        if wrapper.is_some() && suite.repeats_as_root && !run.passed.is_empty() {
+        if is_repeated && !run.passed.is_empty() {
             print::note("running as root the tests that an ordinary user has passed");
             for test in binary.repeat(sh, &run.passed, Sweeps::Sample)?.failed {
                 run.passed.remove(&test);
@@ -134,8 +154,8 @@ pub(super) fn run(sh: &Shell, suite: &Suite<'_>, tally: &mut Tally) -> Result<()
     Ok(())
 }
 
-/// Raises the limit on open files, which the tests inherit. A test's server keeps its port until
-/// the process ends, and one binary starts more servers than the usual limit of 1,024 allows.
+/// Raises the limit on open files, which the tests inherit. A server keeps its port until its test
+/// ends, and concurrent sweeps can start more servers than the usual limit of 1,024 allows.
 fn raise_file_limit() -> Result<()> {
     /// macOS rejects a higher soft limit.
     const WANTED: u64 = 10_240;
@@ -166,6 +186,12 @@ pub(super) enum Sweeps {
     /// All cases with `--all`, and otherwise a sample.
     AsConfigured,
     Sample,
+}
+
+impl Sweeps {
+    fn are_full(self, sh: &Shell) -> bool {
+        matches!(self, Self::AsConfigured) && sh.var_os(test_support::sweep::FULL).is_some()
+    }
 }
 
 struct TestBinary {

@@ -56,7 +56,8 @@ fn restore_accepts_the_expected_blob_id_for_every_kind_of_input() {
 
 #[test]
 fn restore_and_create_work_without_a_writable_temporary_directory() {
-    let dir = temp_dir();
+    // The usual directory may be under one of the mounts below.
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let dir = dir.path();
     fs::copy(fixture("sealed.bin"), dir.join("s.bin")).expect("copied");
     // Nobody can create a file in /proc.

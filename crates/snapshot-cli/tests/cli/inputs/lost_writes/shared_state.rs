@@ -155,8 +155,8 @@ fn shared_state_keeps_an_epoch_that_another_run_has_added() {
 /// A file can only be renamed within its file system, so its draft must be next to the target.
 #[test]
 fn status_saves_its_state_through_a_dangling_symlink_to_another_file_system() {
-    let Ok(other_disk) = tempfile::tempdir_in("/dev/shm") else {
-        return test_support::skip("there is no second file system");
+    let Some(other_disk) = test_support::other_file_system_or_skip() else {
+        return;
     };
     let host = stopped_node();
     let target = other_disk.path().join("status.json");
